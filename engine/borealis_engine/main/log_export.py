@@ -37,7 +37,10 @@ def export_logs(
 
 
 def list_reports(trail: LogSink | None) -> dict[tuple[str, str], Command]:
-    """Return the route at which the proxy reports logins, if there is an audit log."""
+    """Return the HTTP route through which the connection proxy reports logins for the audit log.
+
+    The result is empty if no audit log is configured.
+    """
     if trail is None or trail.export.audit is None:
         return {}
     logins = ProxyLogins(trail)

@@ -277,7 +277,10 @@ class Attachment:
                 replica = await self.tuning.start(make, floor=floor, leads=leads and too_low is None)
                 break
             except LimitTooLow as error:
-                log.warning("could not start with lower parameter values, keeping the previous writer's: %s", error)
+                log.warning(
+                    "could not lower max_connections or a similar setting, keeping the previous writer's values: %s",
+                    error,
+                )
                 too_low = error
             except BlobUnavailable as error:
                 log.warning("could not read page image %s: %s", image.name[:12], error)
@@ -332,9 +335,10 @@ class Attachment:
                 yield progress
 
     async def _report_stale_plans(self, replica: Replica) -> None:
-        """Count in the status the errors that outdated prepared statements cause, at a limited rate.
+        """Count in the status how often prepared statements fail because their result type has changed.
 
-        When the count rises, the connection proxy discards the prepared statements of its server connections.
+        The count is rate-limited. When it rises, the connection proxy discards the prepared statements of its server
+        connections.
         """
         while await replica.server.stale_plan.wait():
             replica.server.stale_plan.clear()
@@ -354,9 +358,10 @@ class Attachment:
     async def pause(
         self, *events: asyncio.Event, seconds: float = OBSERVE_S, again: Callable[[], bool] = lambda: False
     ) -> None:
-        """Sleep for `seconds`. If `again` returns True, poll it instead, and sleep until it returns False.
+        """Sleep for `seconds`, or until one of `events` is set or the database server exits.
 
-        Return early if one of `events` is set or the server exits.
+        The callback `again` prolongs the sleep: while it returns True, it is polled at a fixed interval, and `seconds`
+        is ignored.
         """
         loop = asyncio.get_running_loop()
         over: asyncio.Future[None] = loop.create_future()
@@ -544,9 +549,10 @@ def _has_own_fault(attachment: Attachment, replica: Replica | None) -> bool:
 
 
 def _note_refusal(attachment: Attachment, replica: Replica) -> None:
-    """If the server stopped before it was ready, keep in the status why its full disk cache could not be relieved.
+    """If the server stopped before it was ready, keep the disk cache's last error for the instance's status.
 
-    That is the reason, if any, why changed pages could not be uploaded (spilled) to the storage nodes.
+    The error, if there is one, says why changed pages could not be uploaded (spilled) to the storage nodes to free disk
+    space.
     """
     if replica.cache is not None and not attachment.serving.is_set():
         attachment.cache_report.ended_by = replica.cache.usage.refusal

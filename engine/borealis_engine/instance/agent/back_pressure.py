@@ -54,7 +54,10 @@ class BackPressure:
         *,
         worthwhile_log: int,
     ) -> None:
-        """Keep the writer's log rate limit up to date until cancelled. An idle writer polls no storage node."""
+        """Keep adjusting the writer's log rate limit to the materializer's lag, until cancelled.
+
+        The materializer's position is read from the storage nodes. An idle writer does not poll them.
+        """
         limit = WriteLimit()
         asked = durable()
         feedback = ImageFeedback()

@@ -348,7 +348,10 @@ class Instance:
                 await replica.server.process.shut_down(POLITE_S)
 
     async def end(self, reason: str, cause: Cause) -> None:
-        """Stop the server, then resign, then delete the directory."""
+        """Stop the database server, give up the volume's leadership if held, and delete the data directory.
+
+        The steps run in this order. The instance's state is then reset, so that it can restart as a reader.
+        """
         attachment = self.attachment
         wrote = isinstance(self._role, Writing)
         if wrote:
@@ -385,7 +388,10 @@ class Instance:
         return replica
 
     async def _launch(self, replica: Replica) -> None:
-        """Start a server that, once it is the writer, answers only while it has the lease."""
+        """Create the replica's data directory, and start its database server with the preloaded libraries.
+
+        After a promotion, these libraries let the server answer clients only while the writer's lease is valid.
+        """
         await replica.lay_out()
         environment = {**self._libraries.create_tables(), **await replica.note_changes()}
         environment |= self.auto_pause.listener.environment if self.auto_pause else {}
@@ -530,6 +536,9 @@ class Instance:
 
 
 def _end_damaged(instance: Instance, resync: Resync, backtracker: Backtracker, reason: str) -> None:
-    """End a writer whose directory is damaged, unless a resynchronization or a backtrack is under way."""
+    """Make the writer step down because its data directory has a damaged page.
+
+    Do nothing while a resynchronization or a backtrack is under way.
+    """
     if (writing := instance.writing) is not None and not (resync.is_running or backtracker.is_busy):
         writing.leadership.end(reason, Cause.DAMAGED_PAGE)

@@ -77,7 +77,7 @@ class Keepers:
 
     @property
     def alignment(self) -> int:
-        """The bytes of a segment, which is the unit in which log is dropped."""
+        """The size in bytes of a log segment. The volume deletes old log only in whole segments."""
         return self._replica.image.alignment
 
     @property
@@ -97,7 +97,10 @@ class Keepers:
         return self._replica.server.configuration.read_only
 
     def _find_image_space(self, end: Lsn) -> int:
-        """Return the bytes that a member needs for an image of the log up to `end`; 0 without a materializer."""
+        """Estimate the bytes that one storage node needs for a new page image of the database at the LSN `end`.
+
+        Return 0 if no materializer has reported its position.
+        """
         if not self._back_pressure.replayed:
             return 0
         newest = self._retention.newest or self._replica.image

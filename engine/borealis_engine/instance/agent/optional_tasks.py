@@ -10,7 +10,10 @@ log = logging.getLogger(__name__)
 
 
 class OptionalTasks:
-    """The gate through which each optional task of a writer starts. It is open unless `suspend` has closed it."""
+    """Delays the writer's nonessential background tasks, such as statistics collection, while they are suspended.
+
+    The tasks start immediately unless `suspend` was called.
+    """
 
     def __init__(self, on_change: Callable[[], None] = lambda: None) -> None:
         self._on_change = on_change
@@ -19,20 +22,20 @@ class OptionalTasks:
 
     @property
     def is_suspended(self) -> bool:
-        """Return whether tasks are held back."""
+        """Return whether the writer's nonessential background tasks are suspended."""
         return not self._allowed.is_set()
 
     def suspend(self) -> None:
-        """Hold back the tasks that start from now on."""
+        """Make nonessential background tasks that have not started yet wait until `resume` is called."""
         log.warning(
             "the writer's optional tasks are suspended, because earlier writers have failed; clients are still served"
         )
         self._allowed.clear()
 
     def resume(self) -> None:
-        """Start the tasks that were held back."""
+        """Start the writer's nonessential background tasks that were suspended."""
         if self.is_suspended:
-            log.info("resumed the writer's optional tasks")
+            log.info("resumed the writer's optional background tasks, such as statistics collection")
             self._allowed.set()
             self._on_change()
 

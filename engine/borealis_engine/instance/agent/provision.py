@@ -153,7 +153,7 @@ class Provision:
         try:
             found = await provisioner.ensure_extensions(spec)
         except (ServerDied, StatementFailed) as error:
-            log.warning("could not check the extensions: %s", error)
+            log.warning("could not check whether the requested extensions are installed: %s", error)
             return
         for place, why in found.items():
             if why and self.extensions.get(place) != why:

@@ -63,7 +63,10 @@ class RoleState:
         self.served = False
 
     def mark_served(self) -> None:
-        """Record that this run did useful work, even without becoming ready, so that a restart needs no backoff."""
+        """Record that the current server has done useful work, even if it never became ready.
+
+        The instance then restarts without a backoff delay when that server stops.
+        """
         self.served = True
 
     def begin_draining(self) -> None:
@@ -73,7 +76,7 @@ class RoleState:
         self._on_change()
 
     def begin_step(self) -> None:
-        """Restart the progress measurement, because another step of attaching begins."""
+        """Reset the timer from which the remaining time is estimated, because a new startup step begins."""
         self._progress = ProgressText(time.monotonic())
 
     def tell_progress(self, step: str, done: int, size: int) -> None:

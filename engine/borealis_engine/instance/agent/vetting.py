@@ -30,7 +30,10 @@ class Vetting:
         self._lock = asyncio.Lock()
 
     def distrust(self) -> None:
-        """Discard the results of earlier successful starts and trials, because a start has failed."""
+        """Forget which parameter values have passed a real or trial server start, so that they are tested again.
+
+        This is called after the server has failed to start.
+        """
         self.started_with = {}
         self._tried.clear()
 
@@ -42,10 +45,11 @@ class Vetting:
         alone: bool = False,
         refused: Mapping[str, str] | None = None,
     ) -> Vetted:
-        """Return the accepted and the refused parameters. A refused one with a fallback value appears in both.
+        """Validate the user's parameters, and return the accepted and the refused ones.
 
-        The engine's programs check the values. With `on_trial` a trial start does too; `alone` is as in
-        `SqlEngine.try_parameters`. `refused` names parameters that are known to be refused, with the reasons.
+        A refused parameter that falls back to another value appears in both groups. The engine's programs check the
+        values. With `on_trial` a trial start does too; `alone` is as in `SqlEngine.try_parameters`. `refused` names
+        parameters that are known to be refused, with the reasons.
         """
         refused = dict(refused or {})
         async with self._lock:

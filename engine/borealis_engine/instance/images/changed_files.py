@@ -60,10 +60,11 @@ class ChangedFiles:
         return await asyncio.to_thread(cls, directory, scratch, times)
 
     def begin_capture(self, lazy: LazyFiles, keys: KeyRing | None) -> Capture:
-        """Return a `Capture` whose images share the unchanged pages with the directory's base image. This blocks.
+        """Return a `Capture` that makes incremental page images of this data directory. This blocks.
 
-        If the disk cache has since switched to a newer page image, that image is the base. Only pages that are not on
-        the local disk are then known to match it, so all local pages are copied.
+        The increments are based on the image from which the directory was extracted. If the disk cache has since
+        switched to a newer image, they are based on that one. All pages on the local disk are then copied, because only
+        the other pages are known to match the newer image.
         """
         files = self.directory
         self._times |= take_created(lazy)
@@ -133,7 +134,11 @@ class ChangedFiles:
 
 
 async def _find_own_tree(image: StartingImage, source: tuple[LaterImage, FileTree] | None) -> FileTree | None:
-    """Return the tree of the image from which a directory was extracted, if a capture can still use it."""
+    """Return the file tree of `image`, the page image from which a data directory was extracted.
+
+    Return None if a new image cannot build on it: it is the volume's initial image, it cannot be read, or the disk
+    cache has switched to another image (`source`).
+    """
     if source is not None:
         return source[1] if source[0].name == image.name else None
     if isinstance(image, InitialImage):

@@ -131,7 +131,12 @@ class DataDirectory:
             await _fetch_before_start(cache.faults, Path(program).name)
         if cache.faults.deferred.is_active and (calls := await asyncio.to_thread(find_unwrapped_on_paths, program)):
             unwrapped = ", ".join(calls)
-            log.warning("creating all data files up front: %s calls %s, which is not intercepted", program, unwrapped)
+            log.warning(
+                "creating all data files before startup instead of on first access: "
+                "%s calls %s, which the preloaded library does not intercept",
+                program,
+                unwrapped,
+            )
             await self.create_all_files()
         async with cache.serve(halt=halt, is_writer=is_writer):
             yield cache.environment
@@ -162,7 +167,7 @@ async def _write_image(
 def _choose_later(
     sizes: Mapping[str, int], data: Path, rules: FileRules, *, least: int, evicts: bool
 ) -> Mapping[str, int]:
-    """Return the files whose pages are fetched after the server's start. This blocks."""
+    """Choose the files whose pages need not be fetched before the server starts. Return their sizes. This blocks."""
 
     def select(least: int, may_lack_pages: Callable[[str], bool]) -> dict[str, int]:
         return {

@@ -78,7 +78,10 @@ class DirectoryBaseline:
         self._frozen = self._list_expected(None)
 
     def distrust(self, paths: Collection[str]) -> None:
-        """Treat all pages of these files as changed, except unmodified pages that are not on the disk."""
+        """Make the next page image copy the files in `paths`, even if they appear unchanged.
+
+        Unmodified pages that are not on the local disk are still skipped.
+        """
         self._expect(self._quiet.wake(paths))
         for path in paths:
             self._times.pop(path, None)
@@ -133,7 +136,10 @@ class DirectoryBaseline:
         return self._notes.read() if self._notes and self._notes.used else None
 
     def _list_expected(self, written: WrittenPages | None) -> ImageFiles:
-        """List the data directory, after making sure that no file which may have changed is skipped as unmodified."""
+        """List the data directory's files, to compare them with the last page image.
+
+        Files that are known to be unmodified are left out. Any file that was created, written or replaced is included.
+        """
         if self._frozen is None:
             self._expect(self._created | take_created(self._lazy))
             self._created = {}
@@ -155,7 +161,10 @@ class DirectoryBaseline:
         self._inodes |= {path: times.inode for path, times in files.items()}
 
     def _without_unchanged(self, inode: int, changed: ChangedPages) -> Iterable[tuple[int, int]]:
-        """Remove from `changed` the unmodified pages that are not on the disk. The last image already has them."""
+        """Yield a file's `changed` pages by extent, omitting those that are unmodified and not on the local disk.
+
+        The last page image already has the omitted pages, so they need not be copied.
+        """
         for extent, pages in changed.items():
             if left := pages & ~self._lazy.find_unchanged(inode, extent):
                 yield extent, left

@@ -98,9 +98,10 @@ class ImageChoice:
         return InitialImage(image, keys)
 
     async def open_newest(self, history: History, *, earliest: Lsn) -> LaterImage | None:
-        """Return the newest image of this history, unless it begins before `earliest`. It is not pinned.
+        """Open the newest page image that is valid in the epoch `history`, without protecting it from deletion.
 
-        Raise BlobUnavailable or ManifestMalformed if it cannot be read.
+        Return None if there is none, or if replay from it would begin before the LSN `earliest`. Raise BlobUnavailable
+        or ManifestMalformed if it cannot be read.
         """
         held = newest_usable((await self._images.list_images(enough=WRITE_QUORUM)).values(), history)
         return await self._open(held) if held is not None and held.redo >= earliest else None

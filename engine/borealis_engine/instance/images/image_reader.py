@@ -98,7 +98,10 @@ async def visit_pages(
 
 
 def _stretches(tree: FileTree, placement: Placement, data: memoryview) -> Iterator[Stretch]:
-    """Yield the live pages of a layer with their file offsets. Adjacent pages of one chunk are yielded together."""
+    """Unpack a stored group of pages (a layer), and yield its current pages as (file offset, bytes).
+
+    Pages that a newer layer has superseded are skipped. Adjacent pages of one chunk are yielded together.
+    """
     pages = placement.layer.pages
     start = placement.extent * EXTENT
     numbers = list_pages(pages)

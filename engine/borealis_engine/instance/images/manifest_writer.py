@@ -93,10 +93,11 @@ class ManifestWriter:
         removed: Collection[str],
         image_format: int,
     ) -> bytes:
-        """Return the next manifest. `added` has the sizes of the new blobs, which are encrypted with `key`.
+        """Return the serialized manifest of the next page image, which lists all blobs that the image uses.
 
-        A blob may be both added and removed, and a call may be repeated. If this fails, the next call includes the
-        changes of this one. New shards go into the spool.
+        `added` has the sizes of the new blobs, which are encrypted with `key`. `removed` names the blobs that are no
+        longer used; a blob may be in both. A call may be repeated, and if it fails, the next call includes its changes.
+        New lists of blob names (shards) are written to the local staging directory.
         """
         self._inline |= {blob: BlobEntry(size, key) for blob, size in added.items() if blob not in self._added}
         self._added = frozenset(added)

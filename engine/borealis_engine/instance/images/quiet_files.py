@@ -36,7 +36,10 @@ class QuietFiles:
 
     @property
     def others(self) -> Mapping[str, Set[str]]:
-        """Return the entries that must be examined in each folder with skipped files, as of the last `wake_changed`."""
+        """Return, by folder, the names that the capture of a page image must still check for changes.
+
+        Only folders in which some unmodified files are skipped are listed. The result is as of the last `wake_changed`.
+        """
         return {path: folder.others for path, folder in self._folders.items()}
 
     def add(self, path: str, times: FileTimes) -> bool:

@@ -57,15 +57,16 @@ class Spool:
         return min(largest, max(LEAST_BLOB, self._find_allowance() // LEAST_BLOBS))
 
     def add(self, blob: str, path: Path) -> None:
-        """Take over the file of a complete blob."""
+        """Move the finished blob file at `path` into the staging directory, where it waits to be uploaded."""
         self.files[blob] = path = path.rename(self.folder / blob)
         self.sizes[blob] = path.stat().st_size
         self._held += self.sizes[blob]
 
     def make_space(self, size: int, send: Callable[[str, Path], Future[None]]) -> None:
-        """Upload and delete blobs until one of `size` bytes fits. One more upload may continue in the background.
+        """Make space for a blob of `size` bytes in the staging directory, by uploading and deleting older blobs.
 
-        Raise CaptureFailed if the uploads were stopped, and any error of an upload.
+        One more upload may continue in the background. Raise CaptureFailed if the uploads were stopped, and any error
+        of an upload.
         """
         self.await_upload()
         allowance = self._find_allowance()

@@ -40,7 +40,10 @@ class TreeWriter:
         self._blobs = blobs
 
     def write(self, editor: TreeEditor, edits: Mapping[str, FileEdit], emptied: Set[str]) -> None:
-        """Write the edited extents of each file, so that they no longer use any of the `emptied` blobs."""
+        """Copy the changed pages of the files in `edits` into new blobs, and record their locations with `editor`.
+
+        `emptied` names the blobs that are being compacted. The edited extents' pages in those blobs are copied too.
+        """
         for batch in _split_edits(edits):
             plans = self._plan(batch, emptied, editor.format)
             if editor.format < self._last.format:  # pages of unchanged files may be copied

@@ -42,7 +42,10 @@ class WrittenPages:
             self.inodes[reduce_inode(key >> _EXTENT_BITS)][key & _WHOLE] = pages
 
     def knows(self, inode: int) -> bool:
-        """Return whether it is known which pages of a file were written: some were recorded, and none were lost."""
+        """Return whether write tracking can tell exactly which pages of the file `inode` were written.
+
+        That requires at least one recorded write to the file, and that the tracking table has not overflowed.
+        """
         return not self.full and reduce_inode(inode) in self.inodes
 
     def count(self) -> int:
@@ -50,7 +53,7 @@ class WrittenPages:
         return sum(pages.bit_count() for file in self.inodes.values() for at, pages in file.items() if at != _WHOLE)
 
     def differs(self, other: "WrittenPages", inodes: Iterable[int]) -> bool:
-        """Return whether any of the files with these `inodes` has different marks in `other`."""
+        """Return whether this snapshot and `other` list different written pages for any of the files `inodes`."""
         return any(self.inodes.get(inode) != other.inodes.get(inode) for inode in map(reduce_inode, inodes))
 
     def of(self, inode: int) -> Mapping[int, int] | None:

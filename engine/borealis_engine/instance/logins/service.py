@@ -115,5 +115,5 @@ class LoginService:
         attempt = await self._checker.check(role, token)
         self._on_attempt(ticket, attempt)
         if attempt.refusal is None:  # the server logs a refusal, with the message
-            log.info("%s logs in as %s", attempt.identity, role)
+            log.info("accepted the login token of %s for database role %s", attempt.identity, role)
         return attempt

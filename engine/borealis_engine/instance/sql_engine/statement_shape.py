@@ -84,7 +84,10 @@ def _is_constant(word: str, before: list[str]) -> bool:
 
 
 def _announces_value(key: str, words: list[str]) -> bool:
-    """Return whether an unquoted value may follow, as after SET or PASSWORD. It would be mistaken for an identifier."""
+    """Return whether the token `key` may be followed by an unquoted value, as in SET x = value or after PASSWORD.
+
+    Such a value looks like an identifier, but must be hidden like a literal.
+    """
     if not words or words[0] not in _ADMINISTRATIVE:
         return False
     return key.endswith(("password", "identified")) or (key in ("=", "to") and "set" in words)

@@ -49,7 +49,10 @@ class ImagePace:
         self._now = now
 
     def note_capture(self, now: float, *, paused_s: float, database: int) -> None:
-        """Record a capture, and reset the counters for the next page image."""
+        """Record that a page image was captured at `now`, and start counting changes for the next one.
+
+        `paused_s` is how long the capture has paused replay, and `database` is the database's size in bytes.
+        """
         self.written = 0
         self._database = database
         self._captured_at = now
@@ -60,7 +63,10 @@ class ImagePace:
         return self._rate.without_pages(redo, end, database=self._database)
 
     def measure_saving(self, redo: Lsn) -> float:
-        """Return the replay seconds that a new image would save a starting instance; 0 if not worth waiting for."""
+        """Return how many seconds of replay a new page image would save an instance that is starting.
+
+        Return 0 if the instance would start sooner by replaying the log than by waiting for the image.
+        """
         debt = self._find_debt(redo, self.find_cold_rate(redo, self._replayed))
         return debt.replay_s if debt.is_worth_waiting else 0.0
 

@@ -64,7 +64,10 @@ class ImageStream(Protocol):
         """Mark members as unreachable: uploads and the next publication skip them until they make progress."""
 
     def keep_only(self, blobs: Set[str]) -> None:
-        """Pin only `blobs`. Storage nodes may garbage-collect the other uploads unless an image references them."""
+        """Stop protecting this stream's uploads from garbage collection, except for `blobs`.
+
+        The storage nodes still keep any blob that a page image references.
+        """
 
     async def aclose(self) -> None:
         """Cancel present and later uploads."""
@@ -179,7 +182,11 @@ class Imaging:
 
     @property
     def feedback(self) -> ImageFeedback:
-        """Return the state of the next page image, for the writer and for starting instances."""
+        """Return the materializer's report on page images, which the writer and starting instances read.
+
+        It says whether an image is being captured, how much replay time a new image would save, and at which LSN the
+        newest image ends.
+        """
         now = time.monotonic()
         is_stalled = now - max(self._moved_at, self._sent_at) > STALLED_S
         is_unable = self.problem or is_stalled or (self._is_unable and now < self._again_at)

@@ -174,7 +174,7 @@ class Materializer:
             await stop_tasks(*tasks)
 
     async def serve(self) -> None:
-        """Attach, follow the log, and make images."""
+        """Start a replica on the volume, replay the log, and make a page image whenever one is due."""
         attachment = self.attachment
         while (replica := attachment.replica) is None:
             try:

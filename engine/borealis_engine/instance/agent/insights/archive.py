@@ -81,7 +81,7 @@ class ChunkArchive:
         return {name: packed for name, packed in self._recent.finished.items() if name not in self._stored}
 
     async def store_last(self) -> None:
-        """Send the unstored chunks to all members in parallel, because the process is about to exit."""
+        """Send the unsaved performance history to all storage nodes in parallel, before the process exits."""
         if self._find_blocker():
             return
         left = self._list_unstored() | self._recent.pack_open()
@@ -100,7 +100,10 @@ class ChunkArchive:
             await exchange.repair(int(now))
 
     async def read_page(self, since: int, until: int, first: ChunkName) -> HistoryPage:
-        """Return the stored chunks of all instances from `first` on."""
+        """Read the performance history of all instances between `since` and `until` from the volume.
+
+        The result is paginated. `first` names the chunk of history at which this page begins.
+        """
         if blocker := self._find_blocker():
             return HistoryPage(problem=blocker)
         with closing(ChunkExchange(self._volume)) as exchange:

@@ -89,6 +89,6 @@ class RecentChunks:
 
 
 def _shorten(value: float) -> float:
-    """Return four significant digits, which compress better."""
+    """Round a metric's value to four significant digits, so that the stored history compresses better."""
     short = float(f"{value:.4g}")
     return int(short) if short.is_integer() else short

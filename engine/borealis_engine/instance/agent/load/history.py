@@ -76,7 +76,7 @@ class LoadHistory:
         return _summarize([step for step in self._list_steps(now, RECENT_STEPS) if step])
 
     def publish(self, now: float) -> Load | None:
-        """Return the part of `recent` that a client without a token may read."""
+        """Return the last minute's database load for unauthenticated clients, with statements only if public."""
         return self.recent(now) if self.is_public() else hide_statements(self.recent(now))
 
     def take_unrecorded(self) -> Load | None:
@@ -86,7 +86,7 @@ class LoadHistory:
         return load
 
     def report(self, now: float) -> LoadReport:
-        """Return the recent load, and the load by wait in each step."""
+        """Return the last minute's database load, and a time series of the load by wait event."""
         steps = self._list_steps(now, STEPS)
         history = tuple(_average([step.waits], step.samples) if step else None for step in steps)
         return LoadReport(enabled=self.enabled, recent=self.recent(now), history=history)

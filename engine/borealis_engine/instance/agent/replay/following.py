@@ -72,7 +72,10 @@ class Following:
         self._watch = None
 
     def is_at_rest(self, records: RecordStream, now: float) -> bool:
-        """Return whether polling can be skipped: the server was caught up just now, and no log has arrived since."""
+        """Return whether the next query for the server's replay position can be skipped.
+
+        That is the case if the server had replayed all log a moment ago, and no log has arrived since.
+        """
         if self._replayed is None or records.gone:
             return False
         end, at = self._replayed

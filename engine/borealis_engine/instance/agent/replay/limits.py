@@ -49,7 +49,11 @@ class LimitWatch:
         self._refused: dict[str, tuple[int, str]] = {}  # by name: the wanted value, and why the writer has more
 
     def choose_floor(self, image: StartingImage, *, leads: bool) -> Mapping[str, int]:
-        """Return the minimum parameter values with which to start from `image` (`ServerConfiguration.floor`)."""
+        """Return the minimum values of max_connections and similar settings for a server that starts from `image`.
+
+        They are the values that the previous server needed for replay. They apply only if the page image is the same as
+        before, or if the new server is to become the writer (`leads`). See `ServerConfiguration.floor`.
+        """
         name, floor = self._floor
         return floor if leads or name == image.name else {}
 

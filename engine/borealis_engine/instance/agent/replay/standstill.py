@@ -34,5 +34,5 @@ class Standstill:
         self.reason = f"replay makes no progress at {format_lsn(seen.replay)}" if self._still >= STILL_S else ""
 
     def note_silence(self) -> None:
-        """Record that the server has not responded for STILL_S."""
+        """Report replay as stuck because the database server has not responded for STILL_S seconds."""
         self.reason = UNANSWERED

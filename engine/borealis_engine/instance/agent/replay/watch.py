@@ -50,12 +50,15 @@ def sight(records: RecordStream, progress: ReplayProgress) -> Sight:
 
 
 class Watch:
-    """Decides when one replica has caught up with its target: `durable`, the durable LSN of `epoch` at the start.
+    """Decides when a new replica has caught up with the volume.
 
-    The target may lie inside a record of any size; then the last record end at or below it is enough. That end is known
-    once all log below the target was scanned. So a reader has not caught up while it has received only part of a record
-    that is complete on the volume. An election may truncate the record at the target; the new epoch's durable LSN then
-    replaces it. A server that has never asked for log has not caught up, even if its page image contains all of it.
+    The target is `durable`, the durable LSN in `epoch` when the replica started. If the target lies inside a log
+    record, it is enough to replay all records before that one. Where they end is known only once the replica has
+    received and parsed all log below the target. So a partly received record, however large, never makes the replica
+    count as caught up too early.
+
+    If an election truncates the log at the target, the new epoch's durable LSN becomes the target. A server that has
+    never requested log has not caught up, even if its page image is already at the target.
     """
 
     def __init__(self, durable: Lsn, epoch: Epoch) -> None:

@@ -71,7 +71,10 @@ class TransactionSearch:
             back *= 2
 
     async def _scan_from(self, start: SearchStart, stretch: LogStretch) -> bool:
-        """Scan from the page image `start`. Return False if a matching transaction began before it."""
+        """Search a range of the log for matching transactions, beginning at the page image `start`.
+
+        Return False if a matching transaction began before that image, so that the scan must begin at an older one.
+        """
         self._tell("reading a page image")
         image = await start.open_image()
         terms = ScanTerms(

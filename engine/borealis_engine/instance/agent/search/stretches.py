@@ -46,7 +46,10 @@ class LogStretch:
 def plan_stretches(
     in_volume: Sequence[SearchStart], in_backup: Sequence[SearchStart], query: TransactionQuery
 ) -> list[LogStretch]:
-    """Return the stretches that may have commits of the query's period, in order. Both lists have the oldest first."""
+    """Return the contiguous log ranges that may contain commits from the time period of `query`, in order.
+
+    `in_volume` and `in_backup` list the page images at which a scan can start, oldest first.
+    """
     onward = {start.reach: start for start in reversed(in_volume)}
     groups = defaultdict[Lsn, list[SearchStart]](list)
     for start in in_backup:

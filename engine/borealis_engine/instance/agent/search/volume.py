@@ -141,5 +141,8 @@ class SearchedVolume:
         return self._initial
 
     async def _began_empty(self) -> bool:
-        """Return whether the volume began as an empty database. The initial image of a clone has no files."""
+        """Return whether the volume was created with an empty database, rather than by a clone or restore.
+
+        Only then does its initial page image contain files.
+        """
         return (await self._fetch_initial(self.history[0].image)).head.description.has_files

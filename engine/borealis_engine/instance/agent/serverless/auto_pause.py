@@ -125,7 +125,7 @@ class AutoPause:
         raise LeadershipEnded("the cluster pauses", Cause.PAUSED)
 
     def obey(self, order: PauseOrder) -> bool:
-        """Begin to carry out an order of the operator. Return False if it is not possible in the present state."""
+        """Start pausing or resuming the instance as the operator orders. Return False if its state forbids that."""
         is_idle = bool(order.idle_since) and order.idle_since == self.listener.idle_since
         match order.state, self.state:
             case PauseState.PAUSED, PauseState.ACTIVE if is_idle and self._instance.attachment.state.ready:

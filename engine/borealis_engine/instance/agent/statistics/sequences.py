@@ -34,7 +34,7 @@ class SequenceScan:
 
     @property
     def is_complete(self) -> bool:
-        """Whether the last call of `advance` has completed a pass."""
+        """Whether the last call of `advance` has finished scanning the sequences of all databases."""
         return not self._due
 
     async def advance(self, databases: Collection[str], urgent_ratio: float) -> list[SequenceUse]:

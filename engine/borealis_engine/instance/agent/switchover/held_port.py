@@ -64,7 +64,12 @@ class HeldPort:
                 await asyncio.sleep(left_s)
         finally:
             await stop_tasks(*accepting)
-        log.info("relayed %d connections to %s, the last after %.1f s", self.relayed, writer, self._arrived_at - began)
+        log.info(
+            "relayed %d connections to the new writer at %s, the last after %.1f s",
+            self.relayed,
+            writer,
+            self._arrived_at - began,
+        )
 
     def stop_listening(self) -> None:
         """Free the port. Connections that are still held are reset."""

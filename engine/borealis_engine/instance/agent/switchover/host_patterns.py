@@ -51,7 +51,8 @@ class RelayAdmission:
             differing = [each for each in self._patterns if tells_apart(each, client, self._relay)]
             if differing:
                 log.warning(
-                    "could not relay clients at %s to the new writer, because of accounts with the host %r",
+                    "could not relay clients at %s to the new writer, because of accounts with the host %r: "
+                    "a relayed client could be matched to the wrong account",
                     client,
                     differing[0],
                 )

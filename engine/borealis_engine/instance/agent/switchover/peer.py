@@ -36,7 +36,7 @@ async def await_peer(
                 if wanted(status):
                     return status
     except (OSError, aiohttp.ClientError, PeerRejected, TypeError, ValueError) as error:
-        log.info("stopped waiting for the switchover's other instance at %s: %s", address, describe_error(error))
+        log.info("switchover: could not follow the status of the instance at %s: %s", address, describe_error(error))
     return None
 
 
@@ -49,5 +49,9 @@ async def fetch_host_patterns(session: aiohttp.ClientSession, address: str, tls:
             response.raise_for_status()
             return list((await response.json())["patterns"])
     except (OSError, aiohttp.ClientError, KeyError, TypeError, ValueError) as error:
-        log.warning("could not list account hosts on writer %s, relaying no client: %s", address, describe_error(error))
+        log.warning(
+            "could not read the accounts' host patterns from the new writer at %s, so clients are not relayed: %s",
+            address,
+            describe_error(error),
+        )
         return None

@@ -75,7 +75,11 @@ class Resignation:
         return self._stopping
 
     async def finish(self) -> bool:
-        """Wait until the port is released, after the server has stopped. Return whether clients were relayed."""
+        """End the old writer's part in a switchover, after its server has stopped, and release the database port.
+
+        If connections are being relayed to the new writer, first wait until no new ones arrive. Return whether clients
+        were relayed.
+        """
         if self._stopping is None:
             return False
         try:

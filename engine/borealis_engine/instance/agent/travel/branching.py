@@ -79,7 +79,11 @@ class Branching:
     async def switch(
         self, restored: Restored, name: str, *, after: Epoch, on_full: Callable[[], None] = lambda: None
     ) -> None:
-        """Start the new log branch: win an election (`lead`), then publish the image and its record (`write`)."""
+        """Make the `restored` files the volume's current database, on a new branch of the log.
+
+        This wins an election (`lead`), and then publishes the files as a page image and writes the log record that
+        starts the branch (`write`).
+        """
         async with self.lead(restored.log, name, after=after) as leadership:
             await self.write(leadership, restored, on_full=on_full)
 
@@ -98,7 +102,11 @@ class Branching:
             elected = await campaign(leadership, lease=self._identity.lease)
             if elected.history[-2].epoch > after:
                 raise Overtaken("another instance has been the writer meanwhile")
-            log.info("elected for backtrack %s", name, extra={"epoch": elected.epoch})
+            log.info(
+                "elected for backtrack %s: this pod now leads the volume, to start a new branch of the log",
+                name,
+                extra={"epoch": elected.epoch},
+            )
             yield leadership
         finally:
             await leadership.aclose(resign=True)
@@ -114,9 +122,13 @@ class Branching:
         assert mark is not None
         image, record = await self._make_image(restored, elected.end, elected.epoch, mark.at, on_full=on_full)
         await unless_ended(leadership, self._images.publish(image.manifest, image.blobs, on_full=on_full))
-        log.info("published the image of backtrack %s", mark.name)
+        log.info("published the image of backtrack %s: the storage nodes now have its pages", mark.name)
         await unless_ended(leadership, append_durably(leadership, elected.end, record))
-        log.info("wrote backtrack %s", mark.name, extra={"epoch": elected.epoch, "lsn": format_lsn(elected.end)})
+        log.info(
+            "wrote backtrack %s to the log: instances will restart from its page image",
+            mark.name,
+            extra={"epoch": elected.epoch, "lsn": format_lsn(elected.end)},
+        )
 
     async def find_history(self, *, after: Epoch) -> History:
         """Return the volume's epoch history. Raise Overtaken if an epoch later than `after` has durable log.

@@ -55,7 +55,10 @@ class Origin(Protocol):
         """Return the newest page image from before the recovery target. It stays readable until `aclose`."""
 
     async def await_loan(self, borrower: Members, image: str) -> None:
-        """Wait until the origin has pinned `image` for the new volume `borrower`, which references its blobs."""
+        """Wait until the source of a clone or restore has protected its page image `image` from deletion.
+
+        The new volume, `borrower`, references the blobs of that image instead of copying them.
+        """
 
     async def aclose(self) -> None:
         """Release the image and close all connections."""
@@ -187,7 +190,10 @@ class VolumeOrigin:
             ) from error
 
     async def _read_kept(self) -> LaterImage:
-        """Return a Snapshot's own image. The volume keeps it for as long as the Snapshot exists."""
+        """Open the self-contained page image of the Snapshot that is the recovery target.
+
+        The volume keeps that image for as long as the Snapshot exists.
+        """
         name = self.point.image
         images = self._images
         manifest = await asyncio.to_thread(parse_manifest, await images.read_blob(name))

@@ -134,7 +134,10 @@ class Recovered:
     environment: Mapping[str, str]  # with which another process may use the files, as this server does
 
     async def seal(self, engine: SqlEngine, data: Path, lowest: Lsn, stream: BlobStream | None) -> Restored:
-        """Freeze the files in `data` for capture, after their server has shut down at the LSN `lowest`."""
+        """Return the recovered data directory `data`, ready to be captured as a page image.
+
+        Its server must have shut down, at the LSN `lowest`. The files are listed once, here, for all later captures.
+        """
         await asyncio.to_thread(self.capture.freeze)
         image = self.replica.image
         log_format = self.replica.records.log
@@ -266,9 +269,10 @@ async def _find(origin: Origin, engine: SqlEngine, tell: Tell) -> tuple[Starting
 
 
 def without_empty_epoch(log_until: LogUntil, log_format: LogFormat) -> LogUntil:
-    """Drop a last epoch that has only just begun from the log, because the server would wait forever for its records.
+    """Return the log to recover, without its last epoch if that epoch had only just begun at the recovery target.
 
-    No user commit is lost: a new writer makes a commit of its own before it serves.
+    Otherwise the server would wait forever for records of that epoch. No user commit is lost, because a new writer
+    makes a commit of its own before it serves clients.
     """
     history = log_until.history
     end = log_until.end

@@ -104,7 +104,10 @@ class Resync:
         return self.status is not None and self.status.running
 
     def request(self, lsn: Lsn, history: History) -> None:
-        """Request a resynchronization, unless the replica that stopped at `lsn` is on an abandoned log branch."""
+        """Request that all replicas be rebuilt from the writer's files, because one has stopped replaying at `lsn`.
+
+        The request is ignored if a backtrack or an earlier resynchronization has started a new log branch since `lsn`.
+        """
         if lsn > branch_start(history) and not self._wanted.is_set():
             self._wanted.set()
             self._tell("it is about to begin")

@@ -78,7 +78,7 @@ class CacheKeeper:
 
     @property
     def spare(self) -> int:
-        """Return the bytes that were available for more pages at the last check."""
+        """Return the free disk space in bytes that cached pages may still use, as of the last measurement."""
         return max(0, self._disk.free - self._limits.reserve)
 
     async def run(self) -> None:
@@ -155,10 +155,10 @@ class CacheKeeper:
         return True
 
     async def _wait(self, size: int, level: Callable[[], int], *, lowest: int) -> bool:
-        """Wait until `size` bytes are free above the threshold `level()`. Return False if eviction cannot free them.
+        """Wait until the disk has `level()` + `size` bytes free. Return False if eviction cannot free that much.
 
-        With less than `lowest` bytes to spare, a False result makes the caller's write fail. In that case this gives up
-        only after an eviction pass that started after the call.
+        If fewer than `lowest` + `size` bytes are free, a False result makes the caller's write fail. In that case,
+        False is returned only after one more full eviction pass has been tried.
         """
         self._measure_disk()
         if self._disk.free < self._limits.ample + size:
@@ -263,7 +263,7 @@ class CacheKeeper:
             self._is_exhausted = True
             return
         if not self._faults.evicts:
-            log.info("the disk does not hold all pages, so the least recently used ones will be evicted")
+            log.info("the database does not fit on the local disk, so the least recently used pages will be evicted")
             self._head.evicts = True
         count = min(max(lack // PAGE, BLOB_PAGES), ROUND_PAGES, eviction.resident - keeps)
         may_spill = time.monotonic() >= self._spill_at

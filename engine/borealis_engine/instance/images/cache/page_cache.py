@@ -82,7 +82,10 @@ class PageCache:
         return cls(files, rules, image, store)
 
     def dump(self) -> dict[str, Any]:
-        """Return the cache's state as JSON values for `load`, without the image. The cache must be frozen."""
+        """Return the disk cache's state as JSON values, from which `load` restores it after an agent restart.
+
+        The page image itself is not included. Eviction and spilling must have been stopped with `freeze`.
+        """
         image = self.faults.sources.image
         store = self.spilled.store
         with self.faults.deferred.creating:
@@ -108,7 +111,10 @@ class PageCache:
         open_spill: OpenSpill,
         source: tuple[LaterImage, FileTree] | None,
     ) -> Self:
-        """Restore a frozen cache from an earlier process's `dump`. `source` is its page image."""
+        """Restore a stopped server's disk cache from the state that an earlier agent process has saved with `dump`.
+
+        `source` is the page image from which missing pages are fetched.
+        """
         store = open_spill(dumped["lease"])
         store.load(dumped["store"])
         missing = MissingPages(data)

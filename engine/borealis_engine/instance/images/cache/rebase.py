@@ -53,7 +53,10 @@ class Rebase:
         self._pages: dict[TrackedFile, int] = {}  # how many leading pages of each file the new image can supply
 
     async def run(self, image: LaterImage, tree: FileTree) -> None:
-        """Switch to `image`. If a fetch fails, its error is raised and the old image stays in use."""
+        """Make the newer page image `image` the source of the disk cache's missing pages.
+
+        If a fetch fails, its error is raised and the old image stays in use.
+        """
         deferred = self._faults.deferred
         if tree.file_count == len(tree.startup_files):  # as in format 1
             await deferred.create_all()
@@ -109,7 +112,10 @@ class Rebase:
             return False
 
     def _find_left_behind(self, sizes: Mapping[TrackedFile, int], files: Set[TrackedFile]) -> list[tuple[Extent, int]]:
-        """Return the pages of `files` that only the old image can supply. `sizes` are their sizes in that image."""
+        """Return the pages of `files` that the old page image can supply, but the newer one cannot.
+
+        The result has a page bitmap for each extent. `sizes` are the sizes of the files in the old image.
+        """
         left = list[tuple[Extent, int]]()
         for file in files:
             first = self._pages.get(file, 0)

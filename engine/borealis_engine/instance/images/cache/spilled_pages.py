@@ -136,7 +136,10 @@ class SpilledPages:
         return self._surplus >= LEAST_GARBAGE
 
     async def compact(self) -> None:
-        """Move the live pages of the emptiest blobs into a new one. Raise what `read` and `write` raise."""
+        """Free space on the storage nodes by merging blobs of spilled pages that are at least half obsolete.
+
+        Their current pages are uploaded again as one new blob. Errors of `read` and `write` propagate.
+        """
         wanted = defaultdict[Extent, int](int)
         count = 0
         for name, blob in sorted(self._blobs.items(), key=lambda each: each[1].live / each[1].pages):

@@ -108,7 +108,11 @@ class DeferredFiles:
         self._unlisted = None
 
     async def prepare_deletion(self, path: str) -> None:
-        """Create an on-demand file so that the server can delete, rename or replace it, and never recreate it later."""
+        """Prepare for the server to delete, rename or replace a file that may so far exist only in the page image.
+
+        The file is created on the disk, so that the server's call succeeds. It is also recorded as deleted, so that it
+        is never created from the image again.
+        """
         if await self._create_batch([path]) or self.since_fence is not None:
             self.deleted.add(path)
             self._deleted_before.discard(path)

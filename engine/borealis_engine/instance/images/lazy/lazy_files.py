@@ -24,7 +24,10 @@ class LazyFiles:
         return frozenset()
 
     def find_source(self) -> tuple[FileTree, Mapping[str, int]] | None:
-        """Return the file tree of the page image that supplies missing pages, and its files' local inodes; or None."""
+        """Return the file tree of the page image that supplies missing pages, and the local inodes of its files.
+
+        Return None if there is no such image, as is always the case in this base class.
+        """
         return None
 
     def find_unchanged(self, inode: int, extent: int) -> int:
@@ -36,7 +39,10 @@ class LazyFiles:
         return True
 
     def list_deleted(self) -> frozenset[str] | None:
-        """Return the source image's files that the server may have deleted; None if no file is created on demand."""
+        """Return the paths of the page image's files that the server may have deleted from the data directory.
+
+        They are tracked only while files are created on first access. Otherwise return None, as this base class does.
+        """
         return None
 
     def take_created(self) -> Mapping[str, tuple[int, int]]:

@@ -51,9 +51,10 @@ class MissingPages:
 
     @classmethod
     def create(cls, data: Path, rules: FileRules, *, sockets: Path, extents: int = 0) -> Self:
-        """Create an empty map in the data directory `data`, whose files have about so many `extents`.
+        """Create the empty shared map of missing pages in the data directory `data`.
 
-        The server reaches the agent by sockets in the folder `sockets`, which its user has to be able to enter. Raise
+        `extents` is the approximate number of 8 MiB ranges in the data files, and determines the size of the map. The
+        server reaches the agent by sockets in the folder `sockets`, which its user has to be able to enter. Raise
         OSError if there is no space for the map.
         """
         chains = max(LEAST_CHAINS, 1 << min(extents, DiskSpace.of(data).size // CHAIN_BYTES).bit_length())
@@ -97,9 +98,10 @@ class MissingPages:
 
     @property
     def native_parts(self) -> tuple[int, int, int]:
-        """Return the addresses that native code needs: the shared page map, and the C versions of two methods.
+        """Return three memory addresses for the native page fetcher.
 
-        These methods are `fill` and `unclaimed`.
+        They are those of the shared map of missing pages, of the C function that writes fetched pages (see `fill`), and
+        of the C function that finds the pages still to be fetched (see `unclaimed`).
         """
         library = load_library()
         return self._address, find_address(library, "borealis_fill"), find_address(library, "borealis_unclaimed")
@@ -132,7 +134,10 @@ class MissingPages:
         self._call("list", inode, first, count)
 
     def remove(self, inode: int) -> None:
-        """Remove all extents of a file that nobody has open, or that has no missing page."""
+        """Remove a file from the shared map of missing pages.
+
+        Either no process may have the file open, or all its pages must be on the disk.
+        """
         self._call("remove", inode)
 
     def recycle(self) -> None:

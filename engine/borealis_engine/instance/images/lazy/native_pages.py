@@ -65,13 +65,17 @@ class NativePages:
 
     @property
     def needs_credit(self) -> bool:
-        """Return whether the library has used up the disk space that `allow` granted, and passed a request back."""
+        """Return whether the native page fetcher has used up the disk space that `allow` has granted it.
+
+        The fetcher has then handed a page request back to Python.
+        """
         return bool(self.terms.credit < 0)
 
     async def fetch(self, wanted: Wanted, exactly: Container[Extent], *, seconds: float | None) -> None:
-        """Try to fetch pages natively, in extents that the caller has locked with `PageIndex.take_back`.
+        """Try to fetch the `wanted` pages to the local disk with the native library.
 
-        Raise what `PageIndex.describe` raises, and TimeoutError if that takes longer than `seconds`.
+        The caller must have locked their extents with `PageIndex.take_back`. The pages' locations are looked up first,
+        by `PageIndex.describe`, whose errors propagate. Raise TimeoutError if that takes longer than `seconds`.
         """
         async with asyncio.timeout(seconds):
             wanted = {extent: wanted[extent] for extent in await self.index.describe(wanted)}

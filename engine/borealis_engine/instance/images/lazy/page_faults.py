@@ -193,9 +193,10 @@ class PageFaults:
             self.native.terms.stores_one_in = ONE_IN if is_full else 1
 
     async def evict(self, wanted: Wanted) -> int:
-        """Evict the `wanted` pages, except those just requested or in an extent being fetched. Return the count.
+        """Evict the `wanted` pages from the local disk, and return how many were evicted.
 
-        The caller holds `files.lock`.
+        Pages that the server has just requested are kept, and so are all pages of an extent in which a fetch is
+        running. The caller holds `files.lock`.
         """
         chosen = dict(wanted)
         for awaited in self._awaited.values():
@@ -207,7 +208,10 @@ class PageFaults:
             return await in_thread(self.files.evict, free)
 
     async def forget(self, files: Collection[TrackedFile]) -> None:
-        """Stop tracking files, and detach them from the page image. The caller holds `files.lock`."""
+        """Remove `files` from the disk cache, so that their pages are no longer fetched or evicted.
+
+        The caller holds `self.files.lock`.
+        """
         if (image := self.sources.image) is not None:
             for file in files:
                 file.is_forgotten = True
@@ -231,7 +235,10 @@ class PageFaults:
             try:
                 await image.tree.load_metadata()
             except (BlobUnavailable, ManifestMalformed) as error:
-                log.warning("could not cache the page image's metadata, the next image may copy all pages: %s", error)
+                log.warning(
+                    "could not cache the page image's file index, so this server's next image may be a full one: %s",
+                    error,
+                )
         async with self.files.lock:
             if self.left or self.evicts:
                 return False

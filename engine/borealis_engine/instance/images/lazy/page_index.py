@@ -48,7 +48,7 @@ class PageIndex:
         return not self._sections
 
     async def describe(self, extents: Iterable[Extent]) -> list[Extent]:
-        """Load the locations of these extents into the native index. Return the extents that the library may fetch.
+        """Tell the native page fetcher where the pages of `extents` are stored. Return the extents it may fetch.
 
         Raise BlobUnavailable or ManifestMalformed if the file tree cannot be read.
         """

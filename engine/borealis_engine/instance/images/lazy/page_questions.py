@@ -145,7 +145,10 @@ class PageQuestions:
         file: TrackedFile,
         first: int,
     ) -> None:
-        """Let the native library serve the connection, and update the read-ahead state when it hands it back."""
+        """Let native code answer a server process's page requests, until one arrives that Python must handle.
+
+        Afterwards, update the process's read-ahead state, `ahead`, with the position of its last read.
+        """
         lent = asker.inode, asker.scan_from, asker.scan_to = file.inode, *ahead.window
         with suppress(BlobUnavailable, ManifestMalformed):  # the fetch reports it
             await native.index.describe([(file, first // EXTENT_PAGES)])
@@ -161,7 +164,10 @@ class PageQuestions:
             ahead.restart(asker.inode, asker.scan_from)
 
     def _peek(self, connection: socket.socket) -> Extent | None:
-        """Return the extent of the pending blocking request, or None. The request stays in the socket."""
+        """Return the file and extent of the page that a server process is waiting for, or None if there is none.
+
+        The request is only peeked at, and stays in the socket.
+        """
         with suppress(BlockingIOError):
             question = connection.recv(QUESTION.size, socket.MSG_PEEK)
             if len(question) == QUESTION.size:

@@ -50,7 +50,11 @@ def list_live(extent: Extent, pages: int) -> LiveLayers:
 def locate_pages(
     tree: FileTree, file: File, key: ExtentKey, layers: LiveLayers, *, wanted: int = -1, shown: int = -1
 ) -> Iterator[LayerPart[File]]:
-    """Yield, layer by layer, where the `wanted` pages of an extent are stored; by default all its pages."""
+    """Yield the locations of an extent's `wanted` pages, one for each stored group of pages (layer) that has any.
+
+    `wanted` is a bitmap, and selects all pages by default. Pages in the bitmap `shown` are read too if they are stored
+    in the same chunk as a wanted page.
+    """
     for layer, live in layers:
         if pages := live & wanted:
             unseal = tree.chunk_cipher(*key, layer)
@@ -65,7 +69,10 @@ class PageReader:
         self._tables: dict[Piece, bytes] = {}  # the oldest first
 
     async def _read_tables(self, parts: Iterable[LayerPart[File]]) -> dict[Piece, bytes]:
-        """Return the chunk tables of the layers in `parts`, fetching and caching the missing ones."""
+        """Return the lookup tables that say where in their blobs the pages in `parts` are stored.
+
+        There is one table for each stored group of pages (layer). Tables are fetched on first use, and cached.
+        """
         tables = {part.layer.table for part in parts}
         known = {table: self._tables[table] for table in tables if table in self._tables}
         fresh = await read_pieces(tables - known.keys(), self._read, MAX_RANGES)

@@ -118,7 +118,7 @@ class FetchWorker:
 
     @property
     def is_connected(self) -> bool:
-        """Return whether it has a connection to any storage node."""
+        """Return whether this fetch worker has an open connection to any storage node."""
         return bool(self._wires)
 
     def recover(self, code: int) -> bool:

@@ -25,7 +25,10 @@ class ReadAhead:
         return self._next[1], self._next[1] + SKIP * self._pages
 
     def restart(self, inode: int, end: int) -> None:
-        """Reset the read-ahead size, after the process has read a few pages up to `end` without a call of `widen`."""
+        """Reset the read-ahead to its minimum size, and expect the next sequential read at page `end` of `inode`.
+
+        This is needed after native code has served reads, which this object has not seen.
+        """
         self._pages = CHUNK_PAGES
         self._next = (inode, end)
 

@@ -143,7 +143,10 @@ class TrackedFiles:
         return file
 
     def extend(self, file: TrackedFile, size: int, *, absent: int = 0) -> None:
-        """Track all extents of a file of `size` bytes."""
+        """Extend a file's entries in the shared map of missing pages, so that they cover `size` bytes.
+
+        The first `absent` pages are marked as not on the disk.
+        """
         extents = count_extents(size)
         if extents > file.extents:
             file.extents = extents  # also if only some find space: pages of those may be spilled

@@ -68,10 +68,10 @@ class BlobUsage:
 
 
 def choose_emptied(uses: Mapping[str, BlobUse], *, budget: int, largest: int) -> frozenset[str]:
-    """Return blobs whose used part is to be rewritten, about `budget` bytes in all.
+    """Choose the blobs to compact, that is, whose remaining data the next page image copies into new blobs.
 
-    These are blobs of which less than half is used, and small ones if there are many. `largest` is the size that a
-    blob may have.
+    Candidates are the blobs of which less than half is used, and small blobs if there are many. The chosen ones hold
+    about `budget` bytes of used data in total. `largest` is the maximum size of a blob.
     """
     small = sorted((use.size, blob) for blob, use in uses.items() if use.is_small(largest))
     wanted = {blob for _, blob in small[: max(0, len(small) - MANY_SMALL)]}
@@ -98,5 +98,5 @@ def find_used(extents: Iterable[tuple[int, Extent]], size: int) -> Iterator[tupl
 
 
 def find_whole(pieces: Iterable[Piece]) -> Iterator[tuple[str, int]]:
-    """Yield (blob, size) for each piece, counting the whole piece as used."""
+    """Yield (blob name, bytes used) for each of these byte ranges of blobs, counting each range as fully used."""
     return ((piece.blob, piece.size) for piece in pieces)

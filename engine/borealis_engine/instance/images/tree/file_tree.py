@@ -56,7 +56,7 @@ class FileTree(ABC):
 
     @abstractmethod
     def visit_nodes(self) -> Lookup[None]:
-        """Bring all nodes into the cache, so that a capture can use the tree after the volume has dropped it."""
+        """Read the whole file tree into memory, so that a new page image can build on it after this one is deleted."""
 
     async def load_metadata(self) -> None:
         """Cache the tree and the blob lists, so that a capture can build on this image after the volume drops it."""
@@ -87,7 +87,10 @@ class FileTree(ABC):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EditedTree:
-    """The result of a tree edit. The previous tree stays valid until the caller calls `NodeStore.exchange`."""
+    """The file tree of a new page image, with the tree nodes and blobs that it adds or makes obsolete.
+
+    The previous image's tree stays valid until the caller calls `NodeStore.exchange`.
+    """
 
     tree: FileTree
     top: tuple[Piece, ...]  # `tree` of the manifest

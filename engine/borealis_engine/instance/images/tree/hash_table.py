@@ -53,7 +53,7 @@ class HashTable:
         return {key: near[key] for key in keys if key in near}
 
     def find_near(self, codec: RecordCodec, hashes: Iterable[int]) -> Lookup[Entries]:
-        """Return all entries of the buckets to which `hashes` map."""
+        """Look up keys by their `hashes` alone. Return all entries of the matching buckets, even unrelated ones."""
         numbers = {each % self.buckets for each in hashes} if self.buckets else set()
         if not numbers:
             return {}

@@ -63,7 +63,7 @@ class IndexedEditor:
         self._size = last.size
 
     def list_sparse(self) -> Mapping[str, BlobUse]:
-        """Return the blobs of the last tree that may be small or half empty."""
+        """Return the previous page image's blobs that are candidates for compaction: small or half-empty ones."""
         return self._accounts.list_sparse()
 
     def vacate(self, blobs: frozenset[str]) -> Mapping[str, Collection[int]]:

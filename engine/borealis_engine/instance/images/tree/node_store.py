@@ -91,7 +91,10 @@ class NodeStore:
         self._cache = earlier._cache
 
     def fork(self) -> "NodeStore":
-        """Return a store that shares this node cache, but to which a new page image can add its own nodes and keys."""
+        """Return a copy of this store for building the file tree of a new page image.
+
+        The copy shares the cache of tree nodes, but keeps its own unpublished nodes and encryption keys.
+        """
         forked = copy.copy(self)
         forked._unpublished = {}
         keys = dict(self.codec.keys)

@@ -46,7 +46,7 @@ class NodeWriter:
         return {name_blob(piece, self.blobs.names): text for piece, text in self._written.items()}
 
     def _name_keys(self, pieces: Iterable[Piece]) -> None:
-        """Record this capture's encryption key for the pieces that lie in new blobs."""
+        """Record which key encrypts the newly written blobs that hold `pieces`. Do nothing without encryption."""
         if (encryptor := self.blobs.encryptor) is None:
             return
         for piece in pieces:
