@@ -59,9 +59,9 @@ class AcceptedSocket:
 
 
 def raise_descriptor_limit() -> None:
-    """Raise the soft limit of descriptors to the hard one.
+    """Raise this process's soft limit on open files (RLIMIT_NOFILE) to the hard limit.
 
-    A journal keeps one open for each 64 MiB of log, and the operator one for each pod.
+    A storage node needs a file descriptor for each 64 MiB of log, and the operator needs one for each pod.
     """
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     with suppress(OSError, ValueError):  # where that is not allowed, the limiter still keeps a reserve free
@@ -129,7 +129,10 @@ class AcceptLimiter:
         return fits
 
     def forget(self, accepted: AcceptedSocket) -> bool:
-        """Stop tracking a closing connection. Return whether it was unauthenticated and not yet counted as dropped."""
+        """Stop tracking a connection that is about to be closed.
+
+        Return True if its client never authenticated, and the limiter has not already counted it as dropped.
+        """
         with self._lock:
             self._peers.discard(accepted)
             uncounted = accepted in self._unauthenticated
@@ -226,7 +229,11 @@ class AcceptLimiter:
 
 
 def scarce(descriptor: int) -> bool:
-    """Return whether few file descriptors are left. Duplicating `descriptor` reveals the lowest free number."""
+    """Return whether this process is close to its limit on open files.
+
+    `descriptor` may be any open file descriptor. It is duplicated to estimate how many are in use, because dup(2)
+    returns the lowest free number.
+    """
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     try:
         lowest = os.dup(descriptor)

@@ -28,7 +28,7 @@ def _find_point(now_ms: int, period: float) -> int:
 
 
 class _Points(threading.local):
-    """The pending futures of one thread's event loop, keyed by their due time in milliseconds."""
+    """Groups a thread's sleeping periodic tasks by wake-up time in milliseconds, so that each group shares a timer."""
 
     loop: asyncio.AbstractEventLoop | None = None
     waiting: dict[int, list[asyncio.Future[None]]]

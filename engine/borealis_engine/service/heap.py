@@ -30,9 +30,10 @@ def share_one_heap() -> None:
 
 
 def request_collection() -> None:
-    """Schedule a garbage collection, because some reference cycles hold file descriptors, mappings or buffers.
+    """Schedule a Python garbage collection, to free file descriptors, mappings and buffers held by reference cycles.
 
-    Python's collector triggers on object counts alone, so the resources of a dozen stopped servers could pile up.
+    Automatic collections are triggered by object counts alone. An agent could otherwise accumulate the resources of a
+    dozen database servers that it has already stopped.
     """
     _collection_due.set()
 

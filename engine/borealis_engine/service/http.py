@@ -56,7 +56,7 @@ async def listening(
 
 
 class _Log(logging.LoggerAdapter[logging.Logger]):
-    """The logger of aiohttp. A malformed request is counted, and its bytes are not logged: they could fill disks."""
+    """A logger for aiohttp that counts malformed requests instead of logging their bytes, which could fill the disk."""
 
     def __init__(self, limiter: AcceptLimiter) -> None:
         super().__init__(logging.getLogger(__name__))

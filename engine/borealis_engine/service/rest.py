@@ -35,7 +35,7 @@ def is_resting() -> bool:
 
 
 def stir() -> None:
-    """Record an event: leave idle mode, and wake all tasks that were slowed down."""
+    """Take the process out of idle mode because it has work, and wake the periodic tasks that idle mode slowed down."""
     _state.quiet_looks = 0
     if _state.sleepers:
         complete_all(_state.sleepers)

@@ -17,8 +17,9 @@ log = logging.getLogger(__name__)
 
 
 async def expire_logs(store: ObjectStore, own: str, run: str) -> None:
-    """Delete expired exported logs: in this cluster's folder `own`, and of clusters that wrote nothing for a day.
+    """Delete exported audit and server log records that are past their retention period.
 
+    This covers this cluster's folder, `own`, and the folders of other clusters that have exported nothing for a day.
     `run` identifies this agent process, which has recently written its heartbeat object. The current time is capped at
     the store's timestamp of that object, so a fast local clock cannot delete records early. Raise StoreFailed.
     """

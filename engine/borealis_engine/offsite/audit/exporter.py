@@ -164,7 +164,11 @@ class LogExporter:
             self._on_change()
 
     async def _watch(self) -> None:
-        """Audit key rotations, and report dropped records and an unresponsive object store in the status."""
+        """Monitor the log export until cancelled, and report its problems in the instance's status.
+
+        The problems are dropped records and an unresponsive object store. Also add a record to the audit log whenever
+        the cluster's encryption key is rotated.
+        """
         trail = self._trail
         ring = self._config().key_ring
         counts = deque[Counter[str]](maxlen=int(LOST_S / FLUSH_S))  # of dropped records, at each check

@@ -29,7 +29,10 @@ _NAME: Final = re.compile(rf"(\w+)/{_TIME}_{_TIME}_(\w+)_(\d+)-(\d+)\.jsonl\.gz(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AgentRun(JsonValue):
-    """The export state of one agent process. Its records are numbered from 1 in each log."""
+    """The heartbeat object that an agent process rewrites periodically to record how far it has exported its logs.
+
+    Each process numbers its records from 1, separately for the audit log and the server log.
+    """
 
     run: str  # random
     instance: str  # name of the pod
@@ -67,7 +70,10 @@ def name_folder(cluster: str, uid: str) -> str:
 
 
 def name_bound(log: str, time: str) -> str:
-    """Return a listing bound: batches that end before `time` sort before this name, and all others after it."""
+    """Return the object name at which to start or stop a listing, in order to select exported log records by time.
+
+    Objects whose last record is older than `time` sort before this name, and all other objects after it.
+    """
     return f"{log}/{time.replace(':', '')}"
 
 
@@ -82,7 +88,7 @@ def parse_batch(name: str) -> Batch | None:
 
 
 def render_record(event: LogEvent, *, log: str, cluster: str, instance: str, run: str, sequence: int) -> dict[str, Any]:
-    """Return the JSON object of a record. Users' queries rely on the names."""
+    """Return an audit or server log record as a JSON object. Users query its field names, so they must not change."""
     rare = {
         "class": event.statement_class,
         "session": event.session,

@@ -67,11 +67,12 @@ class EarlierBackups:
         return [await each.measure() for each in await self._list()]
 
     async def maintain(self) -> None:
-        """Protect the Snapshots in the backups from before a volume rebuild, and expire their other old data.
+        """Maintain the backups from before the volume was rebuilt: expire old data, but keep Snapshots restorable.
 
-        A Snapshot that its backup cannot restore is copied from the volume, and deleted Snapshots are released. Nothing
-        is done if the inputs are unchanged since a recent call. A failure in one backup folder does not block the
-        others: StoreFailed is raised at the end for the first failure.
+        If a Snapshot cannot be restored from its backup, its page image is copied from the volume. The data of a
+        deleted Snapshot is allowed to expire. Nothing is done if the inputs are unchanged since a recent call. A
+        failure in one backup folder does not block the other folders: StoreFailed is raised at the end for the first
+        failure.
         """
         config = self._config()
         failures = list[str]()
@@ -119,9 +120,9 @@ class EarlierBackups:
         return [self._open(uid) for uid in uids if uid in ended or uid.startswith(config.backup_prefix + SNAPSHOT_COPY)]
 
     async def _store_key_ring(self, contents: Contents) -> str:
-        """Store the key ring in a backup, and return the KMS key version that the backup now needs.
+        """Store the cluster's wrapped data keys in a backup, and return the KMS key version needed to unwrap them.
 
-        Data keys survive a rebuild, so one ring decrypts all of the cluster's backups.
+        A rebuild of the volume keeps the data keys, so the same keys decrypt all of the cluster's backups.
         """
         config = self._config()
         return (await keep_key_ring(contents, config.key_ring, config.version)).version if config.key_ring else ""
@@ -135,7 +136,10 @@ class EarlierBackups:
         return {pin.name for pin in pins}.difference(held)
 
     async def _keep_copy(self, contents: Contents, pin: str, config: VolumeConfig) -> None:
-        """Check a Snapshot's standalone backup, and complete it if the volume still has the page image."""
+        """Ensure that `contents`, a separate backup that holds only the Snapshot `pin`, can be restored.
+
+        Missing objects are copied from the volume, provided that the volume still has the Snapshot's page image.
+        """
         if not await _is_whole(contents):
             self.stored[pin] = ""
             image = next((loan.image for loan in config.loans if pin.endswith(f"_{loan.clone}")), "")
@@ -165,7 +169,7 @@ class EarlierBackups:
 
 
 async def _is_whole(copy: Contents) -> bool:
-    """Read the copy of a Snapshot, and return whether it can be restored."""
+    """Load the standalone backup of one Snapshot, and return whether it has all the objects that a restore needs."""
     try:
         await copy.read()
     except ObjectMalformed:

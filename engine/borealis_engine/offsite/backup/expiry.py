@@ -38,9 +38,9 @@ async def expire(contents: Contents, *, days: int) -> None:
 
 
 async def expire_ended(contents: Contents, *, days: int, now: float) -> bool:
-    """Expire a loaded backup that receives no more log. Return whether the whole backup can be deleted.
+    """Delete expired data from a backup that receives no more log. Return whether the whole backup can be deleted.
 
-    Its last image stays until its last commit has left the retention period.
+    `contents` must already be loaded. The newest page image is kept until the backup's last commit is `days` days old.
     """
     images = await _list_times(contents, IMAGES)
     unnamed, _ = await contents.blobs.find_unnamed(list(contents.images.values()))
@@ -56,9 +56,10 @@ async def expire_ended(contents: Contents, *, days: int, now: float) -> bool:
 
 
 async def remove_backup(contents: Contents) -> None:
-    """Delete a backup's folder.
+    """Delete all objects in a backup's folder.
 
-    Its description is deleted first, so that the rest never looks like a damaged backup.
+    The metadata object that identifies the folder as a backup is deleted first, so that a partly deleted folder is
+    never mistaken for a damaged backup.
     """
     await contents.store.delete([contents.folder + ABOUT])
     async for page in contents.store.scan(contents.folder):

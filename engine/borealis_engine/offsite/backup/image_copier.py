@@ -75,7 +75,7 @@ class ImageCopier:
         self._copied = 0  # bytes of the present image
 
     async def choose(self, history: History) -> StartingImage:
-        """Choose the image with which the backup begins, and keep the volume from dropping it."""
+        """Choose the first page image to copy into the backup, and keep the storage nodes from deleting it."""
         with expect_within(WORK):
             self._chosen = await self._choice.choose(history, set())
         return self._chosen

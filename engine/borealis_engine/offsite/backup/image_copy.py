@@ -79,7 +79,10 @@ class ImageCopy:
         return {blob: self._found.get(blob, self._folder) for blob in sizes}
 
     async def copy_shards(self, manifest: Manifest, read_blob: ReadBlob) -> tuple[str, ...]:
-        """Upload each shard (list of blobs) of a manifest with its blobs, and return the name of each one's index."""
+        """Upload the manifest's shards (lists of blob names), and the blobs that they list, to the backup.
+
+        For each shard, return the name of its index, the backup object that records where those blobs are stored.
+        """
         return tuple([self._shared.get(use.name) or await self._copy_shard(use, read_blob) for use in manifest.shards])
 
     async def _copy_shard(self, use: ShardUse, read_blob: ReadBlob) -> str:

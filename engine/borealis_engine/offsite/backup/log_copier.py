@@ -95,10 +95,10 @@ class LogCopier:
                 on_copied(self._stored_at)
 
     async def conclude(self, history: History, end: Lsn, at: float) -> None:
-        """Wait until `run` has copied the log up to its final `end`, and record the backup as complete as of `at`.
+        """Finish the final backup: wait until the log is uploaded up to `end`, and mark the time `at` as restorable.
 
-        The epoch history is stored too. Its last epoch has written no log, but may be the epoch that makes a backtrack
-        take effect.
+        The epoch history is uploaded too, even though its last epoch has written no log. If the database was just
+        backtracked, that epoch may be what makes the backtrack take effect.
         """
         self._records.learn_durable(history, end)
         while self.end < end:  # noqa: ASYNC110 - only at a stop or a deletion

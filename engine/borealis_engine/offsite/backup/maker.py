@@ -249,7 +249,10 @@ class BackupMaker:
             await contents.store.put(contents.folder + IMAGE_VARIANT, variant.encode())
 
     async def _store_key_ring(self, contents: Contents, earlier: EarlierBackups) -> None:
-        """Store the key ring, and report its KMS key version once all backups of the cluster have it."""
+        """Store the cluster's wrapped data keys (its key ring) in its current and earlier backups.
+
+        Once all of these backups need the same KMS key version, report that version in the backup status.
+        """
         config = self._members.config
         if config.key_ring is not None:
             stored = await keep_key_ring(contents, config.key_ring, config.version)
@@ -359,8 +362,8 @@ class BackupMaker:
     async def _is_restorable(self, known: Contents, end: Lsn) -> bool:
         """List the backup again, and return whether a restore to the latest commit would reach LSN `end`.
 
-        If it would not although all copying has finished, objects were deleted from the store. In that case, schedule
-        another copy of the page image and raise ImageNotMade.
+        If the restore would fall short although all uploads have finished, objects must have been deleted from the
+        store. In that case, schedule another upload of the page image and raise ImageNotMade.
         """
         contents = Contents(known.store, known.folder)
         settled = self._settled

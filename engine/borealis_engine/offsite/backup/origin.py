@@ -177,7 +177,10 @@ class BackupOrigin:
         return ring
 
     def _require_encryption(self, what: str, *, found: bool) -> None:
-        """Refuse unencrypted content where encryption is expected, since anyone with write access could forge it."""
+        """Raise ImageNotMade if `what`, a part of the backup, should be encrypted but is not (`found` is False).
+
+        Anyone with write access to the object store could have forged unencrypted content.
+        """
         if self._encrypted and not found:
             raise ImageNotMade(
                 f"{self._place.url}: {what} should be encrypted, but is not, so it may have been replaced: check"
@@ -185,7 +188,11 @@ class BackupOrigin:
             )
 
     async def find_log(self) -> LogUntil:
-        """Return the log up to the target LSN, or up to its end if the recovery target is not an LSN."""
+        """Select the backup to restore, and return a reader for the transaction log that recovery has to replay.
+
+        The reader stops at the target LSN. For any other kind of recovery target, it stops at the end of the restorable
+        log.
+        """
         with self._mapping_errors():
             contents = await self._choose_backup()
             chosen = await choose_restorable(contents, self.point)

@@ -18,7 +18,7 @@ class ReplayProof:
         self.attachment: Attachment | None = None  # None until the materializer runs
 
     def find_end(self) -> Lsn:
-        """Return the position below which every commit was replayed or is in the page image."""
+        """Return the LSN up to which the materializer has applied all commits, by replay or from its page image."""
         return self.attachment.following.proven if self.attachment else Lsn(0)
 
     async def reaches(self, end: Lsn) -> bool:

@@ -144,7 +144,10 @@ class Verifier:
             watching.cancel()
 
     async def _check_earlier(self) -> str:
-        """Return the first fault in the objects of the cluster's other backups, or an empty string."""
+        """Verify the objects of the backups from before the volume was rebuilt.
+
+        Return a description of the first missing or damaged object, or an empty string if there is none.
+        """
         place = self._place
         owner = find_owner(self._place.uid)
         if owner == place.uid:

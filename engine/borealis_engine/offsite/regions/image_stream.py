@@ -77,7 +77,7 @@ class ImageListing:
             first = max(0, first - count_extents(size))
 
     def select(self, rules: FileRules) -> frozenset[str]:
-        """Return the directories and files that belong in an image. Configuration files, for example, do not."""
+        """Return the listed paths that `rules` allow in a page image. Configuration files, for example, are omitted."""
         entries = defaultdict[str, set[str]](set)
         for path in (*self.directories, *self.files):
             folder, _, name = path.rpartition("/")

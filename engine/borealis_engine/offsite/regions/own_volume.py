@@ -56,7 +56,10 @@ class OwnVolume:
         return self.history[0].image if self.history else self._unproven
 
     def note_unfinished(self, whole: Tip, scanned: Tip) -> None:
-        """Record that the log from `whole` to `scanned` is an incomplete record, which is not sent to peers yet."""
+        """Note that the durable log ends in an incomplete record, which cannot be sent to other regions yet.
+
+        `whole` is the end of the last complete record, and `scanned` is the end of the log read so far.
+        """
         self._unfinished = whole, scanned
 
     def find_reached(self, theirs: Tip) -> Lsn:
@@ -96,7 +99,10 @@ class OwnVolume:
         return self.description
 
     async def watch(self) -> None:
-        """Poll the members in turn for the durable LSN while it is not otherwise updated. Run until cancelled."""
+        """Keep the gateway's copy of the volume's durable LSN up to date, until cancelled.
+
+        Whenever no update has arrived for LOOK_S seconds, ask the next storage node in turn.
+        """
         empty = set[str]()
         self._unproven = ""
         for turn in itertools.count():

@@ -132,10 +132,11 @@ class Relay:
             await self.leader.resign()
 
     def _find_source(self) -> tuple[str, PeerRegion | None, int]:
-        """Return the name of the primary region, its peer entry, and the generation at which a handover began.
+        """Return the primary region's name, its connection settings, and the start of any switchover between regions.
 
-        The generation is that of the volume's configuration, or 0 without a handover. No writer can be elected from
-        that generation on, so a relay that is elected under it knows the final end of the log.
+        The start is a generation of the volume's configuration, or 0 if no switchover is in progress. From that
+        generation on, no instance can be elected writer. So once the gateway has been elected leader under that
+        generation, it knows the final end of the log.
         """
         config = self._own.config
         first = config.handover.generation if config.handover else 0
@@ -187,10 +188,11 @@ class Relay:
                 await asyncio.sleep(backoff.next_pause() if isinstance(error, LinkBroken | FeedBroken) else LATER_S)
 
     async def _relay(self, peer: PeerRegion) -> CannotFollow:
-        """Replicate the primary's log over one connection. Return the reason once it cannot continue the local log.
+        """Replicate the primary region's log into the local volume over one connection.
 
-        An empty volume is initialized first. If the volume still needs its initial copy of the primary's pages, that
-        copy runs concurrently.
+        Return only if the primary's log cannot be appended to the local log; the result says why. An empty volume is
+        initialized first. If the volume still needs its initial copy of the primary's pages, that copy runs
+        concurrently.
         """
         leader = self.leader
         seeding = self._seeding

@@ -146,7 +146,7 @@ class RelayLeader:
             await asyncio.sleep(CAPACITY_POLL_S / 5)
 
     async def watch(self) -> None:
-        """Wait until a leadership ends other than by resignation, and raise LeadershipEnded."""
+        """Wait until the gateway involuntarily loses the leadership of its volume, then raise LeadershipEnded."""
         await self._ended.wait()
         self._require()
 

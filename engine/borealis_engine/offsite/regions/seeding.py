@@ -65,7 +65,7 @@ class _Download:
 
     @property
     def has_failed(self) -> bool:
-        """Return whether a step has failed, so that the image cannot be completed."""
+        """Return whether storing the downloaded page image has failed in a way that rules out resuming the download."""
         error = self.job.exception() if self.job and self.job.done() else None
         return error is not None and not isinstance(error, HARMLESS)
 
@@ -111,7 +111,10 @@ class Seeding:
         return entry, await asyncio.to_thread(encrypt_image, plain, self._own.members.keys, salt=entry.salt)
 
     async def prepare(self, peer: PeerRegion) -> None:
-        """Check whether a volume that has log still needs a page image, and if so select one from the peer."""
+        """Determine whether the secondary's volume still needs its initial copy of the primary region's data.
+
+        If so, ask `peer` for its newest page image, and prepare to download it. The volume must already contain log.
+        """
         own = self._own
         self.is_done = self.is_done or own.config.seeded or (await own.describe()).has_files
         if self.is_done or self._download is not None:

@@ -57,9 +57,9 @@ def own_name() -> str:
 
 
 def make_private(directory: Path, account: Account | None) -> None:
-    """Create a directory with mode 0700 that belongs to the account.
+    """Create a directory with mode 0700 that is owned by `account`, the database server's OS user.
 
-    The mode of another user's directory, such as a mounted volume, stays.
+    If the directory exists and this process's user does not own it, as with a mounted volume, its mode is not changed.
     """
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     if directory.stat().st_uid == os.geteuid():

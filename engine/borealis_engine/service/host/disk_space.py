@@ -51,9 +51,9 @@ class DiskSpace:
         return max(0, self.free - self.kept)
 
     def needed(self, database: int, working_space: int) -> int:
-        """Return the bytes that a server needs beside the pages of a database of `database` bytes.
+        """Return the disk space in bytes that a server needs in addition to its data files of `database` bytes.
 
-        That is for its log, for temporary files, and for pages that a checkpoint writes.
+        The space is for the transaction log, for temporary files, and for pages that a checkpoint writes.
         """
         return min(max(self.size * 15 // 100, working_space), max(database // 4, working_space), self.size // 2)
 

@@ -36,10 +36,11 @@ class Share:
 
 
 def decide_share(*, size: int, free: int, used: int, allowed: int, size_limit: int = 0) -> Share:
-    """Return the share of an instance whose files take `used` bytes of a disk.
+    """Compute how much of its Kubernetes node's disk an instance may use without causing pod evictions.
 
-    `allowed` is the container's limit of ephemeral storage, or else the node's allocatable amount. `size_limit` is that
-    of the emptyDir. Both are 0 if there is none.
+    `size` and `free` describe the disk, and `used` is the size of the instance's files, all in bytes. `allowed` is the
+    container's ephemeral storage limit, or else the node's allocatable amount. `size_limit` is the emptyDir's
+    `sizeLimit`. For both limits, 0 means none.
     """
     available = free + used
     # The margin lets a new instance take the smallest share before the others have evicted a page

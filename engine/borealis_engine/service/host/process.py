@@ -84,9 +84,9 @@ class Launcher:
         pipes: int = subprocess.DEVNULL,
         variables: Mapping[str, str] | None = None,
     ) -> Child:
-        """Start a program, which is halted when the calling thread ends. The caller has to `reap` it.
+        """Start a child process that is terminated when the calling thread exits. The caller has to `reap` it.
 
-        Its error output is a pipe. `pipes` is for its standard input and output.
+        The child's stderr is always a pipe. `pipes` is passed to `subprocess.Popen` as both stdin and stdout.
         """
         child = subprocess.Popen(
             command,

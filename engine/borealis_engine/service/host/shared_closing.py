@@ -56,7 +56,11 @@ class SharedClosing:
         return bool(self._table.users)
 
     def is_young(self, port: int) -> bool:
-        """Return whether the session from this client port is too new for the server to close it."""
+        """Return whether the session from this client port connected within the last YOUNG_S seconds.
+
+        The server exempts such a session from the agent's requests to close sessions, so that the client has time to
+        begin its first transaction.
+        """
         age_ms = (time.monotonic_ns() // 1_000_000 - self._table.accepted_ms[port]) % (1 << 32)
         return bool(age_ms < self._table.young_ms)
 

@@ -237,10 +237,10 @@ class Blobs:
         return dict(self._images)
 
     def publish(self, manifest: str, *, complete: bool) -> KnownImage:
-        """Remember durably that a stored blob is the manifest of an image, and whether the image is complete.
+        """Durably register a page image on this node, and record whether its upload is complete.
 
-        A complete image stays complete. Raise BlobUnknown if the blob is not here or is no manifest, and DiskCorrupt if
-        it is damaged.
+        `manifest` names a blob that is already stored. An image that was marked complete never reverts to incomplete.
+        Raise BlobUnknown if the blob is missing or is not a manifest, and DiskCorrupt if it is damaged.
         """
         with self._changing(manifest):
             known = self._images.get(manifest)
@@ -274,7 +274,10 @@ class Blobs:
                 self.references.remove_image(manifest)
 
     def _learn(self, image: str) -> None:
-        """Load the marker file and manifest of a published image. If the marker is damaged, it counts as incomplete."""
+        """Load a registered page image from disk: its manifest, and the file that records whether it is complete.
+
+        If that file is damaged, the image is treated as incomplete.
+        """
         complete = False
         stored_at = 0.0
         unknown = ""

@@ -156,10 +156,10 @@ def _refill(read: ReadAt, nonce: bytes, base: int, end: int, window: int) -> tup
 
 
 def find_later(read: ReadAt, nonce: bytes, start: int, end: int, batch: int) -> Frame | None:
-    """Return the first whole frame of a batch after `batch` in [start, end), or None.
+    """Search bytes [start, end) of a journal file for the first intact frame with a batch number above `batch`.
 
-    The search looks for the file's random nonce, with which every frame begins. So it also finds frames that follow
-    damaged bytes.
+    Return None if there is none. The search looks for the file's random nonce, with which every frame begins. So it
+    also finds frames that follow damaged bytes.
     """
     base = start
     while base < end:

@@ -106,10 +106,11 @@ def walk(read: ReadAt, nonce: bytes, start: int, end: int, batch: int) -> Iterat
 
 
 def border_at(read: ReadAt, nonce: bytes, start: int, end: int, last: Border | None) -> Border | None:
-    """Return the batch number and LSN just before the frame at `start`, or None if there is no intact frame.
+    """Return the batch number and LSN at byte `start` of a journal file, or None if no intact frame begins there.
 
-    If no frame up to the offset `end` contains or truncates log, the LSN is the same as at `end`. It is then taken from
-    `last`, which is the batch number and LSN at `end`, or None if those are unknown.
+    A repair uses this to learn where a damaged range ends. The LSN comes from the next frame that contains log, and is
+    unknown if a truncation comes first. If the offset `end` is reached without either, the LSN comes from `last`: the
+    batch number and LSN at `end`, or None if the caller does not know them.
     """
     batch = None
     at = start
@@ -186,9 +187,10 @@ def _render(lost: Lost, nonce: bytes, payload: bytes, floor: Lsn, live: Lsn, *, 
 
 
 def _by_heads(data: bytes, nonce: bytes, here: Border) -> tuple[Reading, int, Border]:
-    """Parse the intact frame headers in a damaged range, as long as each continues the log.
+    """Identify the frames at the start of a damaged journal range, `data`, from the frame headers that survived.
 
-    Return their frames, the offset after them, and the boundary there.
+    `here` is the batch number and LSN at the start of the range. Parsing stops at the first header that is invalid or
+    does not continue the log. Return the frames, the offset after them, and the batch number and LSN at that offset.
     """
     found = list[Lost]()
     at = 0
@@ -210,9 +212,11 @@ def _by_heads(data: bytes, nonce: bytes, here: Border) -> tuple[Reading, int, Bo
 
 
 def _by_size(size: int, here: Border, there: Border) -> Reading:
-    """Reconstruct the frames between two boundaries from the sizes alone, with one frame per batch.
+    """Infer a layout of frames for a damaged journal range of `size` bytes whose frame headers are lost.
 
-    Return an empty tuple if `size` bytes could also have held another kind of record.
+    `here` and `there` are the batch number and LSN at its start and end. The log between them is divided into one frame
+    per batch. Return an empty tuple unless those frames fill the range exactly, because the range might then have held
+    records other than log.
     """
     if here.lsn is None or there.lsn is None:
         return ()

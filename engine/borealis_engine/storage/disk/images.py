@@ -115,7 +115,7 @@ class Images:
                 file.close()
 
     def adopt(self, image: str) -> ImageExtent:
-        """Register a blob that `Upload.finish` has just renamed, and return the range of log that it contains."""
+        """Register a newly stored initial page image, and return the LSN range of the log embedded in it."""
         self._heads[image] = self._read_head(image)
         self.unreadable.pop(image, None)
         return extent_of(self._heads[image])

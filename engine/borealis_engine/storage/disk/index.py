@@ -25,9 +25,10 @@ HINTS = 64  # positions remembered for clients that read the log in sequence
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ScanRange:
-    """Where to read log: scan file `file` from byte `offset` on, and stop at LSN `upto`.
+    """The result of looking up an LSN in the journal's index: the part of a journal file to read.
 
-    The frame there begins at or below the wanted LSN.
+    Read file `file` from byte `offset` on, and stop at LSN `upto`. The index is sparse, so the frame at `offset` may
+    begin before the requested LSN.
     """
 
     run: Lsn  # start of the run, which identifies it
@@ -137,7 +138,10 @@ class LogIndex:
         run.end = lsn + length
 
     def finish(self, file: int) -> FileLog:
-        """Return the index changes of the finished journal file `file`. Later records belong to later files."""
+        """Return the LSN ranges and the truncation that journal file `file` contributed to the index.
+
+        Call this after the file's last record. The result goes into the file's summary, which spares a scan at startup.
+        """
         runs = [
             RunPlaces(Lsn(run.start), Lsn(run.end), tuple(run.lsns), tuple(run.offsets))
             for run in self._runs
@@ -147,9 +151,10 @@ class LogIndex:
         return FileLog(cut=cut, runs=runs)
 
     def adopt(self, file: int, log: FileLog, floor: Lsn) -> None:
-        """Apply the index changes of `file`, as returned by `finish`. `floor` is the retention floor after the file.
+        """Add a journal file's LSN ranges to the index from its saved summary, `log`, instead of scanning the file.
 
-        Raise DiskCorrupt if the log does not continue the one before.
+        `floor` is the retention floor as of the end of the file. Raise DiskCorrupt if the file's log does not begin
+        where the indexed log ends.
         """
         if log.cut is not None:
             self.truncate(log.cut)
@@ -182,10 +187,10 @@ class LogIndex:
             self._runs[0].start = self._starts[0] = max(self._runs[0].start, floor)
 
     def live(self, file: int, offset: int, lsn: Lsn, upto: Lsn) -> Lsn:
-        """Return the LSN up to which a stored range of log, [lsn, upto), has not been truncated since it was written.
+        """Return the end LSN of the part of the stored log [lsn, upto) that no later truncation has invalidated.
 
-        The range is stored in journal file `file` from byte `offset` on. A part that retention has dropped counts as
-        not truncated, provided that the log after it is still valid.
+        The log is stored in journal file `file` from byte `offset` on. Return `lsn` if none of it is valid any more. If
+        only its beginning is below the retention floor, the result is not affected.
         """
         at = max(0, bisect_right(self._starts, lsn) - 1)  # the first run may have begun below its start
         run, behind = (self._runs[at], self._runs[at + 1 : at + 2]) if self._runs else (None, [])
@@ -196,9 +201,9 @@ class LogIndex:
         return Lsn(min(upto, run.end))
 
     def forget(self, file: int, offset: int, end: int) -> None:
-        """Drop the indexed frame positions inside [offset, end) of `file`, except the one at `offset`.
+        """Remove the index entries that point into the repaired byte range [offset, end) of journal file `file`.
 
-        A repair may have changed the frame boundaries there.
+        The repair may have moved the frame boundaries within the range. An entry at `offset` itself stays valid.
         """
         self._hints.clear()
         for run in self._runs:

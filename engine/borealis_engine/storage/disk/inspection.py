@@ -129,9 +129,9 @@ def inspect_disk(disk: Disk, *, digests: bool) -> Report:
 
 
 def _identity(disk: Disk, names: Sequence[str]) -> tuple[MemberIdentity, str]:
-    """Return the disk's identity and an empty string.
+    """Return which member a disk belongs to, and an error message that is empty if its identity file is intact.
 
-    If the identity file is lost, return the member that the journal names, and the reason.
+    If that file is missing or damaged, the member is read from the journal instead.
     """
     present = IDENTITY in disk.list("")
     if not present and not names:
@@ -209,7 +209,11 @@ class _JournalSurvey:
                 self.findings.append(normal(f"{journal_file.FOLDER}/{stray}", meaning))
 
     def _settle_gaps(self) -> None:
-        """Withdraw the findings about files that are missing or left over only because retention dropped their log."""
+        """Reclassify gaps in the numbering of journal files as harmless if they affect only obsolete log.
+
+        A crash during the deletion of old files can leave such gaps. The files before a gap are then reported as
+        leftovers instead of as damage.
+        """
         row = {f"{journal_file.FOLDER}/{name}" for name in journal_file.list_files(self.disk)}
         state = self.state
         logs = [report.log[0] for report in self.files if report.log and report.name in row]
@@ -353,7 +357,10 @@ class _JournalSurvey:
         self.lost = False
 
     def _note_log(self) -> None:
-        """Add the LSN ranges found since the scan last restarted to the reports of their files."""
+        """Record in each journal file's inspection report the LSN range that the file contains.
+
+        This covers the files read since the scan began, or since it last resumed after damage.
+        """
         reports = {report.name: report for report in self.files}
         for number, start, end in self.found.index.runs:
             report = reports[file_name(number)]
@@ -368,7 +375,7 @@ def _broken(file: JournalFile, start: int) -> int:
 
 
 def _log_end(group: Sequence[Frame], before: Lsn) -> Lsn:
-    """Return the end of the last log in a batch, or `before` if the batch contains none."""
+    """Return the end LSN of the transaction log in a group of journal frames, or `before` if they contain no log."""
     ends = [Lsn(frame.lsn + len(frame.payload)) for frame in group if frame.kind == LOGGED]
     return ends[-1] if ends else before
 

@@ -115,7 +115,7 @@ class Journal:
 
     @property
     def wants_fill(self) -> bool:
-        """Return whether `fill` has work: space to preallocate, or a file summary to write."""
+        """Return whether the journal has background work: preallocating space, or saving a finished file's summary."""
         last = self._last
         filled = self._last.filled
         short = filled - last.end < self._sizes.ahead and filled < self._sizes.file
@@ -138,7 +138,10 @@ class Journal:
         return Tail(file=last.header.number, end=last.end, border=Border(batch + 1, flush))
 
     def live(self, hole: Hole) -> Lsn:
-        """Return the LSN up to which a damaged range's log is still valid. Any log above it was truncated later."""
+        """Return the LSN up to which the log in the damaged journal range `hole` has to be recovered.
+
+        Any log in the range above that LSN was later discarded by a truncation, and is no longer needed.
+        """
         with self._lock:
             return self._index.live(hole.file, hole.offset, hole.lsn, hole.upto)
 
@@ -249,10 +252,10 @@ class Journal:
         return b"".join(pieces)
 
     def fill(self) -> bool:
-        """Write the summary of a finished file, or else preallocate one step of zeros.
+        """Do one step of the journal's background work: save a finished file's summary, or else preallocate space.
 
-        Return False if disk space or a descriptor is missing for now. Any other failure raises DiskFailed, and the
-        journal refuses everything from then on.
+        Return False if disk space or file descriptors have run out, so that the caller retries later. Any other failure
+        raises DiskFailed, and makes the journal permanently unusable.
         """
         last = self._last
         try:

@@ -106,10 +106,11 @@ class JournalFile:
                 ahead.write((bytes(min(ZEROS, size - at)),), self.filled + at)
 
     def unfill(self) -> None:
-        """Make `fill` write zeros into the blocks that were allocated, but not written, during a bulk load.
+        """After a bulk load, mark the file's unused preallocated space as still having to be filled with zeros.
 
+        During a bulk load, blocks are allocated but not written, which would slow the syncs of later small commits.
         Only the appending thread may call this, between two appends. An append into preallocated space takes no lock,
-        so the zeros could otherwise overwrite it.
+        so the zeros could otherwise overwrite the appended data.
         """
         if self._allocated:
             with self._lock:
@@ -198,7 +199,7 @@ def number_of(name: str) -> int:
 
 
 def remove_below(disk: Disk, number: int) -> None:
-    """Remove the journal files before file `number`. A crash may keep any of them."""
+    """Delete the journal files numbered below `number`. If a crash interrupts this, any subset of them may remain."""
     for name in disk.list(FOLDER):
         if 0 < number_of(name) < number:
             disk.remove(f"{FOLDER}/{name}")
@@ -206,7 +207,10 @@ def remove_below(disk: Disk, number: int) -> None:
 
 
 def begin_file(disk: Disk, header: FileHeader) -> File:
-    """Create an empty file with a temporary name for `create_file`. Raise Unopened if no descriptor is left."""
+    """Create an empty journal file under a temporary name, for `create_file` to initialize and rename.
+
+    Raise Unopened if the process has run out of file descriptors.
+    """
     return disk.create(f"{file_name(header.number)}.new")
 
 

@@ -118,9 +118,10 @@ def open_store(disk: Disk, *, member: str, cluster_uid: str, allow_format: bool,
 
 
 def _admit(disk: Disk, *, member: str, cluster_uid: str, allow_format: bool) -> str:
-    """Check that the disk is this member's, or format it.
+    """Check that the disk belongs to `member`, or format it if it has no identity file and `allow_format` is set.
 
-    If the identity file is damaged but the other files show whose disk it is, return a description of the damage.
+    Normally return an empty string. If the identity file is damaged, but the stored volume configuration shows that the
+    disk belongs to this cluster, return a description of the damage instead of raising DiskCorrupt.
     """
     try:
         if IDENTITY in disk.list(""):

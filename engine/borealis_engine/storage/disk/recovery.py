@@ -71,9 +71,9 @@ def open_journal(disk: Disk, *, member: str, sizes: Sizes = DEFAULT_SIZES) -> Jo
 
 
 def _read(disk: Disk, names: Sequence[str], member: str, known: Summaries | None) -> Found:
-    """Load the named journal files, and truncate a torn write at the end.
+    """Recover the node's state and LSN index from the journal files `names`, truncating a torn write at the end.
 
-    Of a finished file with a summary in `known` only the header is read.
+    If `known` has the saved result of scanning a finished file, only the header of that file is read.
     """
     found = Found()
     for name in names:
@@ -160,7 +160,7 @@ def replay(found: Found, file: JournalFile) -> None:
 
 
 def _after(found: Found, state: DurableState, header: FileHeader, frame: Frame) -> DurableState:
-    """Return the state after one frame, and add its log to the index."""
+    """Replay one journal frame during recovery: update the LSN index, and return the node's resulting state."""
     if frame.batch == header.first_batch:
         repeated = parse_state(frame)
         if header.number > 1 and len(found.files) > 1 and not repeated.agrees(state):

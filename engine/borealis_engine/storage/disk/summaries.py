@@ -54,7 +54,7 @@ class Summaries:
 
     @property
     def pending(self) -> bool:
-        """Return whether `write` has a summary to write."""
+        """Return whether the summary of any finished journal file is still waiting to be written to disk."""
         return bool(self._unwritten)
 
     def add(self, summary: FileSummary) -> None:
@@ -62,9 +62,10 @@ class Summaries:
         self._unwritten.append(summary)
 
     def write(self) -> bool:
-        """Write one summary. Return False if disk space or a descriptor is missing for now.
+        """Write the oldest queued summary of a finished journal file to disk.
 
-        Raise OSError if the disk fails.
+        Return False, and leave it queued, if disk space or file descriptors have run out. Raise OSError if the disk
+        fails.
         """
         with self._lock:
             if self._unwritten:
@@ -96,7 +97,10 @@ class Summaries:
             self._disk.sync_directory(FOLDER)
 
     def remove_below(self, number: int) -> None:
-        """Remove the summaries of journal files below `number - 1`, and temporary files left by a crash."""
+        """Delete the summaries of journal files numbered below `number - 1`, and temporary files left by a crash.
+
+        The summary of file `number - 1` is kept, because it records the node's state at the start of file `number`.
+        """
         with self._lock:
             for name in self._disk.list(FOLDER):
                 if not name.isdecimal() or int(name) < number - 1:

@@ -159,9 +159,10 @@ def forgiving(file: File) -> ReadAt:
 
 
 def _source(found: Survey, file: File, name: str, member: str) -> SurveyedFile:
-    """Prepare a journal file for the scan.
+    """Read and check a journal file's header, in preparation for scanning the file for damage.
 
-    A lost header is derived from the file's name, the member and the first frames.
+    A damaged header is reconstructed from the file's name, `member` and the first frames, and its repair is added to
+    `found`.
     """
     read = forgiving(file)
     end = file.size()
@@ -179,10 +180,11 @@ def _source(found: Survey, file: File, name: str, member: str) -> SurveyedFile:
 
 
 def _lost_header(read: ReadAt, end: int, *, member: str, number: int) -> FileHeader:
-    """Derive a file's header from its first two frames. Raise DiskCorrupt if they are damaged.
+    """Reconstruct a journal file's damaged header from its first two frames. Raise DiskCorrupt if they are damaged.
 
-    No checksum covers a frame's nonce, and the damage of the header may reach the first frame's. So the nonce comes
-    from the second frame. With a wrong nonce all later frames would look like a torn end.
+    The header holds the nonce, a random marker that begins every frame of the file. The nonce is copied from the second
+    frame, because the damage may extend into the first frame's nonce, which no checksum covers. With a wrong nonce, all
+    later frames would be mistaken for a torn write.
     """
     first = next(scan(read, read(NONCE, FILE_HEADER), FILE_HEADER, end), None)
     if first is not None and first.kind == STATE:
@@ -242,7 +244,11 @@ class _Walk:
             self._accept_batches()
 
     def _accept_batches(self) -> None:
-        """Add the pending records and damaged ranges to the result, now that their batches are known to be complete."""
+        """Add the buffered journal records and damaged ranges to the scan's result.
+
+        They are buffered until the scan has passed the end of their batch (one synced write), because a batch that a
+        crash left incomplete must be ignored.
+        """
         number = self._source.header.number
         found = self._found
         for item in self._open:
@@ -259,7 +265,10 @@ class _Walk:
         found.state = self._seen
 
     def _gap(self, gap: Gap) -> bool:
-        """Record the frames that a damaged range must have held. Return False if the range is the end of the file."""
+        """Infer which log an unparsable byte range of the journal file held, and record the range for repair.
+
+        Return False if the range is only the file's unused end: a torn last write, or preallocated zeros.
+        """
         source = self._source
         number = self._source.header.number
         offset = self._repeat(gap) if self._batch == source.header.first_batch else gap.offset

@@ -279,9 +279,10 @@ class FakeFile:
         self._inode.write(size, None)
 
     def sync(self) -> None:
-        """Make the bytes durable.
+        """Simulate fsync(2): make the file's pending writes durable.
 
-        Raise OSError with EIO if bytes were lost, now or before, and this file has not reported it.
+        Raise OSError with EIO if this sync or an earlier writeback lost data. As on Linux, each open file reports a
+        given loss only once.
         """
         self._disk.step()
         if self._disk.fail_syncs:

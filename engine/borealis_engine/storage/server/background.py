@@ -91,7 +91,7 @@ class Background:
         except Stopped:
             pass
         except Exception as error:
-            log.exception("%s failed", self._name)
+            log.exception("the storage node's background task '%s' failed", self._name)
             self._failed(error)
         except BaseException as error:  # noqa: BLE001 - the panic of a library
             report_end(name, error)

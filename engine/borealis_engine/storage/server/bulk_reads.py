@@ -34,7 +34,7 @@ PACE_S: Final = 0.03  # between two pieces of a paced feed
 
 
 class ReadsHost(NodeLock, Protocol):
-    """The part of the node's `Shell` that is needed for bulk reads."""
+    """The part of a storage node's I/O layer (`Shell`) that is used to send log and the initial page image."""
 
     store: Store | None
     metrics: StorageMetrics
@@ -180,7 +180,10 @@ class BulkReads:
                 self._await_news(stream, upto, told, RESTING_S if is_resting else pause)
 
     def _lend_feed(self, conn: Conn, stream: WireStream, sent: Lsn, upto: Lsn, told: object, pause: float) -> Lsn:
-        """Let the native library stream new log until Python is needed. Return the LSN up to which log was sent."""
+        """Hand a client's log stream to the C fast path, and return the LSN up to which the log has then been sent.
+
+        The call blocks until something occurs that only Python handles, such as a change of the epoch history.
+        """
         assert self._tail is not None
         node = self._shell.node
         with self._shell.lock:

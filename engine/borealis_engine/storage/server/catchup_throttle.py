@@ -32,7 +32,10 @@ class CatchupThrottle:
 
     @property
     def piece(self) -> int:
-        """Return the maximum size in bytes of the next message, which is smaller while commits may be arriving."""
+        """Return the maximum size in bytes of the next message to a storage node that is catching up.
+
+        Messages are smaller while commits may be arriving, so that sending them does not delay the commits.
+        """
         return BULK if self._idle else PIECE
 
     def pause(self, size: int, *, flush: Lsn, rate: float = RATE) -> float:

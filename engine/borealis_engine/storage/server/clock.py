@@ -43,7 +43,11 @@ class StallFreeClock:
         return base + min(self._monotonic() - last, most)
 
     def beat(self, pause: float = BEAT_S) -> None:
-        """Record that the event loop is running. If the next call comes much later than `pause`, that is a stall."""
+        """Advance the clock, and record that the event loop is running.
+
+        `pause` is the expected number of seconds until the next call. If that call comes much later, the process is
+        considered to have stalled, and the clock does not count the excess time.
+        """
         now = self._monotonic()
         last, base, most = self.read
         self.read = (now, base + min(now - last, most), max(MOST_S, pause + LATE_S))

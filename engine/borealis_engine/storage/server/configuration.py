@@ -15,7 +15,7 @@ log = logging.getLogger(__name__)
 
 
 class ConfigHost(Inputs, Protocol):
-    """The part of the node's `Shell` that is needed for adopting a configuration."""
+    """The part of a storage node's I/O layer (`Shell`) that is used to store and apply a new volume configuration."""
 
     node: Node
     store: Store | None
@@ -46,5 +46,5 @@ class ConfigAdopter:
                     return known
             host.input(lambda now: host.node.configure(config))
             which = {"generation": config.generation, "revision": config.revision}
-            log.info("adopted a volume configuration", extra=which)
+            log.info("applied a new volume configuration", extra=which)
             return host.node.config

@@ -34,9 +34,10 @@ def isolate_task(work: Callable[[], None], failed: Callable[[Exception], None]) 
 
 
 def retry_without_memory(write: Callable[[], None], spoiled: Callable[[], str]) -> None:
-    """Call `write`, and retry it after each MemoryError, which blocks the connection that sent the data.
+    """Call `write` to write the journal, and retry for as long as it raises MemoryError.
 
-    Raise the error instead if `spoiled` reports that the journal has failed, and so may have been partly written.
+    The connection that sent the data is blocked meanwhile. If `spoiled` reports that the journal has failed, the data
+    may have been partly written, so the MemoryError is raised instead.
     """
     told = False
     while True:

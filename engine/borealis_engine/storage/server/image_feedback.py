@@ -34,7 +34,10 @@ class ImageBoard:
         return time.monotonic() - self._full_at < LASTS_S
 
     def note(self, told: ImageFeedback) -> ImageFeedback:
-        """Store a report from the materializer or the writer, and return the merged reports that have not expired."""
+        """Record the materializer's replay progress, or the writer's report that it is read-only for lack of space.
+
+        Return all unexpired reports merged into one, so that each sender learns what the other senders have reported.
+        """
         now = time.monotonic()
         with self._lock:
             if told.replayed >= self._recall(now).replayed:
@@ -45,7 +48,10 @@ class ImageBoard:
             return self._recall(now)
 
     def request(self, end: Lsn) -> ImageFeedback:
-        """Store an instance's request for a page image up to the LSN `end`. Return the merged recent reports."""
+        """Record that an instance wants the materializer to make a page image that reaches the LSN `end`.
+
+        Return the unexpired requests and reports, such as the materializer's replay progress, merged into one message.
+        """
         now = time.monotonic()
         with self._lock:
             if end >= self._recall(now).wanted:

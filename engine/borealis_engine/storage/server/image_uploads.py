@@ -18,7 +18,7 @@ log = logging.getLogger(__name__)
 
 
 class UploadHost(NodeLock, Inputs, Protocol):
-    """The part of the node's `Shell` that is needed for uploads."""
+    """The part of a storage node's I/O layer (`Shell`) that is used to receive uploads of the initial page image."""
 
     store: Store | None
 

@@ -34,7 +34,10 @@ class Inputs(Protocol):
 
 
 def refusal(node: Node, reason: Reason, message: str) -> Refused:
-    """Return a `Refused` message with the node's current promised epoch and generation."""
+    """Build the response with which a storage node rejects a request.
+
+    It includes the highest epoch that the node has promised, and the generation of the node's volume configuration.
+    """
     return Refused(
         reason=reason, promised=node.durable.promised, generation=node.config.generation, config="", message=message
     )

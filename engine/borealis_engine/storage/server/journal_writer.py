@@ -17,7 +17,7 @@ P = ParamSpec("P")
 
 
 class JournalWriter:
-    """Carries out the syncs that the node asks for, one at a time."""
+    """Performs the journal writes and syncs that a storage node's state machine requests, one at a time."""
 
     def __init__(
         self, store: Store | None, *, metrics: StorageMetrics, space: Space, fail: Callable[[Exception], None]

@@ -59,7 +59,7 @@ class LenderHost(NodeLock, Protocol):
     failure: Exception | None  # what took the node out of service
 
     def extended(self, conn: Conn, stream: Stream, epoch: Epoch, flush: Lsn, beat: int) -> None:
-        """Acknowledge an append that `fast_path.extend` accepted and that is now durable."""
+        """Acknowledge to the leader a log append that took the fast path and has now been synced to disk."""
 
     def fill_ahead(self) -> None:
         """Start preallocating journal space in the background if little is left."""
@@ -88,7 +88,11 @@ class NodeLender:
     # --- transport.lending_lock.Lender, under the lock -------------------------------------------------------------
 
     def lend(self, terms: layout.NodeTerms) -> bool:
-        """Fill in the conditions under which the native library may accept appends. Return False if it may not run."""
+        """Prepare to hand log appends over to the C fast path. Return False if Python has to keep handling them.
+
+        `terms` is filled with the state that the C code needs, such as the leader's connection and epoch, and the
+        journal position at which to write.
+        """
         node = self._shell.node
         store = self._shell.store
         holder = self._shell.node.fast_path.holder
@@ -120,7 +124,7 @@ class NodeLender:
         self.tail.publish()
 
     def take_back(self, progress: layout.NodeProgress) -> None:
-        """Apply the native library's progress to the protocol core, the journal and the metrics."""
+        """Update the node's state machine, journal and metrics with the appends that the C fast path has handled."""
         node = self._shell.node
         store = self._shell.store
         if store is None:
@@ -146,7 +150,10 @@ class NodeLender:
             node.failed(f"the fast path: {error}")
 
     def _take_unfinished(self, progress: layout.NodeProgress) -> _Unfinished:
-        """Register the append that the native library is still writing with the protocol core."""
+        """Inform the node's state machine of a log append that the C fast path is still writing to disk.
+
+        Return the details that `finish` needs to complete the append in Python.
+        """
         conn = Conn(progress.unfinished_conn)
         epoch = Epoch(progress.unfinished_epoch)
         beat = progress.unfinished_beat
@@ -201,7 +208,10 @@ class NodeLender:
             shell.extended(conn, stream, done.epoch, done.after.flush, done.beat)
 
     def check(self) -> None:
-        """Start another thread for a connection whose thread is blocked on disk I/O. The caller holds the lock."""
+        """If a journal write of the C fast path hangs, start another thread to keep reading the leader's connection.
+
+        The caller holds the node's lock.
+        """
         if self._unfinished is not None and not self._relieved:
             since = self.lock.syncing_since
             if since and time.monotonic() - since > HANG_S:

@@ -28,7 +28,7 @@ log = logging.getLogger(__name__)
 
 
 class RepairHost(NodeLock, Peers, Protocol):
-    """The part of the node's `Shell` that is needed for the repair of a disk that is not open."""
+    """The part of a storage node's I/O layer (`Shell`) that is used to repair a disk too damaged to be opened."""
 
     metrics: StorageMetrics
     bulk_reads: BulkReads
@@ -85,7 +85,7 @@ class OfflineRepair:
                 self.healed = True
 
     def _attempt(self) -> int:
-        """Repair with the log that peers send. Return how many damaged ranges are left."""
+        """Try once to repair the journal with log from other storage nodes. Return how many damaged ranges remain."""
         with disk_errors("looking at the damage"):
             found = survey_disk(self._disk, self._shell.node.member)
         if not found.damaged:

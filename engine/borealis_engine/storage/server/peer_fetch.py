@@ -51,7 +51,7 @@ class Transfer:
 
 
 class FetchHost(Inputs, Protocol):
-    """The part of the node's `Shell` that is needed for fetching from peers."""
+    """The part of a storage node's I/O layer (`Shell`) that is used to catch up from other storage nodes."""
 
     node: Node
     store: Store | None
@@ -238,7 +238,11 @@ class PeerFetch:
                 transfer.moved.set()
 
     async def _arrived(self, transfer: "Transfer", donor: MemberId, piece: LogData) -> None:
-        """Pass the log that is now contiguous to the core, and wait while the disk's backlog is too large."""
+        """Handle a piece of log that was fetched from another storage node during catch-up.
+
+        Pieces may arrive out of order, and are passed to the node's state machine in LSN order. Then wait if too much
+        log is queued for writing to disk.
+        """
         shell = self._shell
         at = transfer.sourcing.at
         ready = transfer.sourcing.arrived(donor, piece.lsn, piece.data)

@@ -19,7 +19,7 @@ REST_AFTER_S: Final = 5.0
 
 
 class PulseHost(NodeLock, Inputs, Protocol):
-    """The part of the node's `Shell` that is needed for the periodic work."""
+    """The part of a storage node's I/O layer (`Shell`) that is used by the timer that runs its periodic checks."""
 
     clock: StallFreeClock
     space: Space

@@ -29,9 +29,11 @@ class Peers(Protocol):
 async def fetch_log(
     peers: Peers, hole: Hole, live: Lsn, state: DurableState, *, durable: Lsn
 ) -> list[RepairPiece] | None:
-    """Return the bytes that repair a damaged range whose log is valid up to `live`, or None if no member has them.
+    """Fetch the log of the damaged journal range `hole` from other members, and return the writes that repair it.
 
-    `state` is that of the damaged journal, `durable` is the durable LSN as known here.
+    Return None if no member supplies matching log. Only log below the LSN `live` is fetched, because the rest has since
+    been truncated. `state` is the node's state according to the damaged journal, and `durable` is the volume's durable
+    LSN as far as this node knows.
     """
     size = hole.upto - hole.lsn
     start = max(hole.lsn, state.floor)

@@ -34,7 +34,7 @@ ROUND_S: Final = 6 * 86400.0  # seconds that set the rate of a large disk. The r
 
 
 class ScrubHost(NodeLock, Peers, Protocol):
-    """The part of the node's `Shell` that is needed for the scrubber."""
+    """The part of a storage node's I/O layer (`Shell`) that is used to scrub its disk and repair damage."""
 
     metrics: StorageMetrics
     peer_fetch: PeerFetch
@@ -77,7 +77,7 @@ class Scrubber:
         return self._position.progress
 
     def describe_round(self) -> Progress | None:
-        """Return the progress of the present round; None between two rounds."""
+        """Return the progress of the running scrub of the disk, or None if no scrub is running."""
         meter = self._position.meter
         return meter.describe() if meter else None
 

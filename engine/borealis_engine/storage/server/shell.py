@@ -137,9 +137,10 @@ class Shell:
             self.wait_for_disk(BACKLOG_LOW)
 
     def _hold_watch(self, *, is_long: bool) -> None:
-        """Block before answering a reader that is polling for the loss of the writer, so that idle readers poll less.
+        """Delay the response to a reader instance that asks whether the writer has failed (long polling).
 
-        The wait ends early if the writer's lease expires, or if the node goes out of service.
+        The delay makes idle readers ask less often. It ends early if the writer's lease expires, or if this node goes
+        out of service.
         """
         acceptor = self.node.acceptor
         with self.lock:
@@ -254,7 +255,10 @@ class Shell:
     # --- effects, under the lock ---------------------------------------------------------------------------------
 
     def _carry_out(self) -> list[Work]:
-        """Execute the node's non-blocking effects, and return those that block on the disk or a peer."""
+        """Execute the non-blocking actions that the node's state machine has requested, such as sending replies.
+
+        Return the actions that may block on the disk or on a peer, for the caller to run.
+        """
         left: list[Work] = []
         while effects := self.node.effects():
             for effect in effects:

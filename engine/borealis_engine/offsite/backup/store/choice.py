@@ -39,15 +39,19 @@ class BackupNotChosen(NotRestorable):
 
 
 class AmbiguousBackup(BackupNotChosen):
-    """Several backups match a restore: clusters shared the name, or several of one cluster cover the target.
+    """A restore request matches more than one backup.
 
-    The caller appends to the message how the user can select a backup by its uid.
+    Either several clusters have had the requested name, or one cluster has several backups that cover the recovery
+    target. The caller appends to the message how the user can select a backup by its uid.
     """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Period:
-    """A restorable range of time, in seconds since 1970, and of LSNs. A backtrack or a gap in the log ends it."""
+    """A continuous window to which a backup can be restored, as times (in seconds since 1970) and as LSNs.
+
+    A backtrack or a gap in the backed-up log ends the window.
+    """
 
     since: float
     until: float

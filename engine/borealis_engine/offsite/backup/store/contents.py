@@ -60,7 +60,11 @@ class About:
     encrypted: bool = False  # `key_ring` has its keys
 
     def to_json(self) -> bytes:
-        """Serialize the description. `encrypted` is omitted if false, because the first release would refuse it."""
+        """Serialize the backup's metadata as JSON.
+
+        `encrypted` is omitted if false, so that the first Borealis release, which rejects that field, can still read an
+        unencrypted backup.
+        """
         raw = render_stored(self)
         if not self.encrypted:
             del raw["encrypted"]
@@ -69,14 +73,14 @@ class About:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Mark:
-    """Records that all commits before `at`, in seconds since 1970, are in the log up to `end`."""
+    """A progress marker in a backup: the log up to LSN `end` has all commits made before the Unix time `at`."""
 
     end: Lsn
     at: float
 
     @property
     def name(self) -> str:
-        """The mark's object name within the backup folder."""
+        """The name of the object that stores this backup progress marker, relative to the backup's folder."""
         return f"{MARKS}/{self.end:016X}"
 
 
@@ -205,12 +209,12 @@ class Contents:
         self._mark = mark.name
 
     async def delete_marks(self, below: Lsn) -> None:
-        """Delete the progress marks below an LSN, which earlier backup processes left behind."""
+        """Delete the backup's progress markers for LSNs less than `below`, left by earlier backup processes."""
         names = [each for each in await _list(self, MARKS) if _parse_mark(each) < below]
         await self.store.delete([self.folder + each for each in names])
 
     async def find_marked_end(self) -> Lsn:
-        """Return the highest LSN that a progress mark records as copied; 0 if there is no mark."""
+        """Return the LSN up to which the log was backed up according to the progress markers; 0 without a marker."""
         return max(map(_parse_mark, await _list(self, MARKS)), default=Lsn(0))
 
     async def exists(self) -> bool:
@@ -270,7 +274,11 @@ class Contents:
         return found
 
     def _find_earliest(self) -> None:
-        """Set `earliest` to the time of the oldest page image that the last contiguous range of log can restore."""
+        """Compute `earliest`, the start of the backup's current point-in-time recovery window.
+
+        It is the creation time of the oldest page image from which the log continues without a gap to the end of the
+        backup. It is 0 if there is no such image, or if all such images predate the last backtrack.
+        """
         log = self._last
         images = self.images.values()
         whole = [image for image in images if log.start <= image.log_start and image.end <= log.end]
@@ -279,10 +287,10 @@ class Contents:
         self.earliest = min((image.made_at for image in whole), default=0.0) if reached else 0.0
 
     async def find_completion(self, found: Restorable) -> float:
-        """Return the latest time that can be restored from `found`, in seconds since 1970.
+        """Return the latest Unix time to which the page image and log in `found` can be restored.
 
-        The result is capped at the store's timestamp of the object that records it, because the uploader's clock may be
-        ahead.
+        The uploader records this time in a log object or a progress marker. Its clock may be ahead, so the result is
+        capped at the time at which the object store received that object.
         """
         if found.left_at:
             return found.left_at

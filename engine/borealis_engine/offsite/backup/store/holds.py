@@ -30,7 +30,7 @@ class Hold:
 
     @property
     def name(self) -> str:
-        """The hold's object name within the backup folder."""
+        """The name of the object that protects this Snapshot from expiry, relative to the backup's folder."""
         return f"{HOLDS}/{self.pin.lsn:016X}-{self.version[0]}-{self.version[1]}-{self.pin.name}"
 
     @classmethod

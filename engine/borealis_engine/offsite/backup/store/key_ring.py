@@ -20,7 +20,10 @@ REPAIR_HINT: Final = "restore an intact version; a cluster that still maintains 
 
 
 async def read_key_ring(contents: Contents) -> WrappedRing | None:
-    """Return the newest ring, or None if the backup is not encrypted. ObjectMalformed if it is missing or damaged."""
+    """Return the newest wrapped data keys (key ring) stored in a backup, or None if the backup is not encrypted.
+
+    Raise ObjectMalformed if the key ring of an encrypted backup is missing or damaged.
+    """
     if not (await contents.about()).encrypted:
         return None
     names = await _list_rings(contents)
@@ -52,10 +55,10 @@ async def keep_key_ring(contents: Contents, ring: WrappedRing, version: tuple[in
 
 
 async def replace_key_ring(contents: Contents, ring: WrappedRing) -> None:
-    """Store a rewrapped key ring on behalf of a cluster that may no longer exist.
+    """Replace a backup's wrapped data keys with the rewrapped `ring`, even if the backup's cluster no longer exists.
 
-    Its name sorts after the current ring, but before the ring of any later configuration. So a cluster that still
-    writes to this backup takes precedence.
+    A restore uses the key ring whose object name sorts last. The new name sorts after the current one, but before the
+    names that later volume configurations produce. So a running cluster can still supersede `ring`.
     """
     data = ring.to_json().encode()
     names = await _list_rings(contents)

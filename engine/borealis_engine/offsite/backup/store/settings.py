@@ -43,7 +43,10 @@ class StoreSettings:
 
 
 def read_settings(secret: Path | None) -> StoreSettings:
-    """Return the settings in the folder of a mounted Secret. ValueError names a wrong key, and never its value."""
+    """Read the object store's settings and credentials from the directory of a mounted Secret.
+
+    Raise ValueError for an invalid setting. The message names the Secret's key, but never reveals the value.
+    """
     files = _read_files(secret)
     certificate = files.pop(CERTIFICATE, "")
     keys = {ALIASES.get(name.upper(), name.upper()): value for name, value in files.items()}

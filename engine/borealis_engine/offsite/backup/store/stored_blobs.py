@@ -107,7 +107,10 @@ class StoredBlobs:
         return unnamed, newest
 
     async def find_lacking(self, image: BackupImage, listing: "BlobListing") -> set[str]:
-        """Return the names of an image's missing objects, and of its indexes that are damaged or miss a blob."""
+        """Return the names of the backup objects that a page image needs, but that are missing or unusable.
+
+        An index (an object that lists blobs) is unusable if it is damaged, or if any blob that it lists is missing.
+        """
         is_due = time.monotonic() >= self._trusted_until
         if is_due or not image.indexes:
             self._present.clear()

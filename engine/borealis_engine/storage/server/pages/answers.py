@@ -57,7 +57,7 @@ Answer: TypeAlias = BlobStored | Published | ImageList
 
 
 class PagesHost(NodeLock, PagePeers, Protocol):
-    """The part of the node's `Shell` that is needed for answers about pages."""
+    """The part of a storage node's I/O layer (`Shell`) that is used to serve requests for page images and blobs."""
 
     on_damage: DamageReport
 

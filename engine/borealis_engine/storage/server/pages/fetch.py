@@ -42,7 +42,7 @@ URGENCY: Final = 4  # factor of that rate for each further member that is unreac
 
 
 class PagePeers(Protocol):
-    """The part of the node's `Shell` that is needed for asking other nodes for pages."""
+    """The part of a storage node's I/O layer (`Shell`) that is used to fetch blobs from other storage nodes."""
 
     node: Node
     endpoint: Endpoint  # this node on connections to its peers
@@ -85,9 +85,10 @@ class PeerVolume:
 
 
 def choose_repair_rate(config: VolumeConfig, size: int, *, reachable: Collection[MemberId]) -> float:
-    """Return the rate limit in bytes per second for one blob transfer, if the volume's page images have `size` bytes.
+    """Return the rate limit, in bytes per second, for fetching one missing blob from another storage node.
 
-    The member that is being replaced does not count as unreachable.
+    The limit rises with `size`, the size of the volume's page images in bytes. It also rises with each unreachable
+    member, because the repair is then more urgent. A member that is being replaced does not count as unreachable.
     """
     node_size = size * config.page_copies / len(config.page_keepers)
     unreachable = sum(member.id not in reachable for member in config.next_members)

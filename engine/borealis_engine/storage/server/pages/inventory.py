@@ -101,7 +101,7 @@ class PageInventory:
         self._retained = frozenset(images)
 
     def follow(self, retain: Retain) -> None:
-        """Apply the leader's retention decision."""
+        """Record which page images the volume's leader has told the storage nodes to keep."""
         self.followed = retain
         self.retain(retain.images)
 
@@ -184,10 +184,10 @@ class PageInventory:
     # --- blobs -----------------------------------------------------------------------------------------------------
 
     def hear(self, blob: str) -> bool:
-        """Record that an uploader has asked for a blob, and return whether the blob is stored here.
+        """Return whether a blob that a client wants to upload is already stored, and protect it from deletion.
 
-        This restarts the grace period (GRACE_S) during which the blob is kept even if no page image references it. It
-        does the same for each unfinished page image that references the blob.
+        The blob is kept for GRACE_S seconds from now, even if no page image references it yet. So is each partly
+        uploaded page image that references the blob.
         """
         with self._lock:
             unfinished = (name for name, image in self.blobs.images.items() if not image.complete)
@@ -198,7 +198,7 @@ class PageInventory:
             return self.blobs.has(blob) and blob not in self.blobs.references.unread
 
     def release(self, names: Collection[str]) -> None:
-        """End the grace period of blobs and unfinished images that their uploader has abandoned."""
+        """Stop protecting the named blobs and incomplete page images from deletion, as their upload was abandoned."""
         with self._lock:
             for name in names:
                 self._heard.pop(name, None)

@@ -48,7 +48,7 @@ HASTY: Final = PagePace(grace_s=15.0)  # for tests: longer than an uploader stal
 
 
 class KeeperHost(NodeLock, Inputs, Protocol):
-    """The part of the node's `Shell` that is needed for keeping pages."""
+    """The part of a storage node's I/O layer (`Shell`) that is used by the thread that fetches and deletes blobs."""
 
     on_damage: DamageReport
 
@@ -142,9 +142,10 @@ class PageKeeper:
             self.on_view()
 
     def _is_at_rest(self) -> bool:
-        """Return whether polling the members can be skipped: nothing changed, and no blob is to be fetched or deleted.
+        """Return whether this node can skip asking the other storage nodes for new page images.
 
-        Polling resumes as soon as the leader's retention plan lists a page image that this node does not know.
+        It can if it asked recently, its log has not grown since, and it has no blob to fetch or delete. It must also
+        know every page image that the leader has told it to keep.
         """
         node = self._shell.node
         inventory = self._inventory
@@ -155,7 +156,10 @@ class PageKeeper:
         return is_whole and node.durable.flush == self._learnt_up_to
 
     def _tell_core(self) -> None:
-        """Report the first LSN that the newest complete page image needs to the core, which may drop older log."""
+        """Tell the node's state machine the LSN at which replay from the newest complete page image starts.
+
+        The state machine may then discard older log.
+        """
         start = self._inventory.log_start
         if start is not None and start != self._log_start:
             self._log_start = start

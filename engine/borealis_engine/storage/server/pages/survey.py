@@ -28,10 +28,10 @@ class PageView:
     nodes: tuple[MemberId, ...] = field(default=(), compare=False)  # of that configuration
 
     def holds_for(self, config: VolumeConfig) -> bool:
-        """Return whether this view is valid for `config`, that is, no storage node has joined or left.
+        """Return whether this list of missing and surplus blobs is still valid under the configuration `config`.
 
-        Comparing configuration generations would be too strict, because a change of the primary region also increments
-        the generation, although it moves no blob.
+        It is valid unless a storage node has joined or left. Comparing only configuration generations would be too
+        strict, because a change of the primary region also increments the generation, although it moves no blob.
         """
         return self.version[0] == config.generation or self.nodes == _list_nodes(config)
 

@@ -100,9 +100,9 @@ class SpillKeeper:
     def admit(self, blob: PrivateBlob, *, spare: bool, for_replay: bool) -> PrivateUpload:
         """Start the upload of a blob of spilled pages. Raise DiskFull if there is no space for it.
 
-        `spare` means that another node already has the blob. For a blob that is not spare, spare copies of other blobs
-        are evicted if necessary. If log replay needs such a blob (`for_replay`), it may also use the space that is kept
-        free for new log.
+        `spare` means that the blob is a redundant copy, which another node already has. Otherwise it is the only copy,
+        and redundant copies of other blobs are evicted if it needs their space. An only copy that was spilled for log
+        replay (`for_replay`) may also use the space that is kept free for new log.
         """
 
         def is_short() -> bool:
@@ -173,7 +173,7 @@ class SpillKeeper:
         return size
 
     def _list_silent(self, seconds: float) -> list[str]:
-        """Return the leases that were not renewed for `seconds`, the least recently renewed first."""
+        """Return the instances' leases on spilled pages that were not renewed for `seconds`, oldest renewal first."""
         since = self._shell.clock.now() - seconds
         renewals = sorted((at, lease) for lease, at in self._renewed.copy().items())
         return [lease for at, lease in renewals if at < since]
@@ -197,6 +197,9 @@ class SpillKeeper:
         return self._blobs.bytes_used > 0 and self._is_below(choose_yield_mark, size)
 
     def _is_below(self, choose_mark: Callable[[int, float], int], size: int) -> bool:
-        """Return whether `size` more bytes would leave less free space than the threshold from `choose_mark`."""
+        """Return whether storing `size` more bytes would take the disk's free space below a threshold.
+
+        `choose_mark` computes the threshold from the disk's capacity and the recent growth rate of the log.
+        """
         free = self._shell.space.free
         return free - size < choose_mark(self._store.bytes_used + free, self._rate.fastest)
