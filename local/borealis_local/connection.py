@@ -1,4 +1,4 @@
-"""The client of local mode's API server, from a state directory."""
+"""Creates clients for local mode's Kubernetes API server, using the files in local mode's state directory."""
 
 import os
 from pathlib import Path
@@ -14,7 +14,7 @@ IDLE_CONNECTIONS = 16  # that the threads of one client keep open
 
 
 def state_of(directory: Path | None) -> State:
-    """Return the state in `directory`, or in the default directory if it is None."""
+    """Return the paths of the local mode state directory `directory`, or of the default one if it is None."""
     chosen = directory or default_directory(os.environ, root=os.geteuid() == 0)
     return State(root=chosen.expanduser().absolute())
 
@@ -43,7 +43,7 @@ def connect_to(state: State, namespace: str = "") -> ApiClient:
 
 
 def find_running(namespace: str) -> ApiClient | None:
-    """Return the client of the default state directory; None unless local mode is up there."""
+    """Return an API client for the local mode in the default state directory, or None if it is not running."""
     try:
         client = connect_to(state_of(None), namespace)
     except CommandError:

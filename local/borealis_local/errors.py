@@ -25,7 +25,7 @@ class DocumentError(LocalError):
 
 
 class PodError(LocalError):
-    """A container cannot be started as described; `reason` is the word that Kubernetes shows for it."""
+    """A container cannot be started from its spec. `reason` is the reason code for the container's status."""
 
     def __init__(self, reason: str, message: str) -> None:
         super().__init__(message)

@@ -30,7 +30,10 @@ STEADY_RATE = 100  # commits a second; a ledger without a limit takes every CPU
 
 
 def is_settled(cluster: Mapping[str, Any], pods: Iterable[Mapping[str, Any]]) -> bool:
-    """Return whether a DBCluster's status is of its current spec and shows no operation, and no pod is terminating."""
+    """Return whether the operator has finished applying a DBCluster's spec.
+
+    The status must describe the current spec and list no operation, and no pod may be terminating.
+    """
     status = cluster.get("status", {})
     idle = status.get("observedGeneration") == cluster["metadata"]["generation"] and not status.get("operation")
     return idle and not any("deletionTimestamp" in pod["metadata"] for pod in pods)

@@ -28,7 +28,7 @@ class StatusReader:
 
     @classmethod
     def of(cls, client: ApiClient, cluster: str, role: str = names.ROLE_INSTANCE) -> "StatusReader":
-        """Return a StatusReader for a cluster that authenticates with the client certificate of `role`."""
+        """Return a StatusReader for `cluster`. It authenticates to the pods with the client certificate of `role`."""
         secret = client.request("GET", f"{CORE}/secrets/{cluster}-tls-{role}")["data"]
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname = False  # pods have addresses only

@@ -240,7 +240,7 @@ class Supervisor:
 
 
 def operator_command(state: State, identity: Identity) -> Command:
-    """Return the command that starts the operator, with the same options as anywhere else."""
+    """Return the command line and environment that run the unmodified operator against local mode's API server."""
     env = {**process.base_environment(os.environ), "KUBECONFIG": str(state.kubeconfig)}
     env["BOREALIS_ENGINE_IMAGES"] = json.dumps(dict.fromkeys(offered_images(os.environ), IMAGE))
     env |= {k: v for k in OPERATOR_SETTINGS if (v := os.environ.get(k))}

@@ -1,7 +1,7 @@
-"""Certificates of the API server, because kubectl sends a token over TLS only.
+"""Creates the TLS certificate of local mode's API server. TLS is needed because kubectl sends no token without it.
 
-The certificate's file also holds the authority that has signed it, whose key is not kept. Clients trust that file, and
-the kubeconfig carries it.
+The certificate file also contains the certificate of the signing CA, whose private key is discarded. Clients trust that
+file, which is embedded in the kubeconfig.
 """
 
 import ssl

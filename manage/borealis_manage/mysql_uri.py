@@ -94,7 +94,7 @@ class MysqlUri:
 
 
 def is_mysql(uri: str) -> bool:
-    """Return whether a connection string is for MySQL. All others are libpq's."""
+    """Return whether a connection string is a `mysql://` URI. Any other string is treated as PostgreSQL's."""
     return uri.lower().startswith(f"{MYSQL.scheme}://")
 
 

@@ -1,4 +1,4 @@
-"""`borealis local`. The `borealis` command imports this module when the user types that."""
+"""The command group `borealis local`, which is imported only when the user invokes it."""
 
 import typer
 

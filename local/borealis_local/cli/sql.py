@@ -1,4 +1,7 @@
-"""`borealis local sql` and `uri`: `borealis sql` and `uri` with local mode's spelling of the options."""
+"""The commands `borealis local sql` and `borealis local uri`, which connect to a cluster in local mode.
+
+They work like `borealis sql` and `borealis uri`, but take local mode's options, such as `--state`.
+"""
 
 from borealis_manage.cli.options import NamespaceOption, StateOption
 from borealis_manage.cli.sql import ClientArguments, ReaderOption, VerifyOption, connecting, run_client, say_uri

@@ -117,7 +117,7 @@ class Pipe(asyncio.Protocol):
             self.peer.transport.write(data)
 
     def join(self, peer: "Pipe") -> None:
-        """Forward to `peer` from now on, beginning with the data that arrived before."""
+        """Start forwarding data to `peer`, the other half of the proxied connection. Send any buffered data first."""
         self.peer = peer
         for data in self._early:
             self.data_received(data)

@@ -51,9 +51,9 @@ def run(
     ] = 0,
     json_: Json = False,
 ) -> None:
-    """Insert rows, and write the outcome of each commit to the book.
+    """Insert rows, and record the outcome of each commit in the --book file.
 
-    It ends at SIGTERM, Ctrl-C, or after --seconds.
+    The command runs until SIGTERM or Ctrl-C, or until --seconds have passed.
     """
     if book.exists():
         raise typer.BadParameter(f"{book} exists: name a new file, or remove it", param_hint="--book")

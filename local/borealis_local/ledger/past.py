@@ -1,7 +1,8 @@
 """Verifies a database as of an earlier time: it must have all commits acknowledged by then, and none begun later.
 
-A backtrack discards commits, and a later one may bring them back. So the expected content is a set of time spans. Only
-a commit that was in progress at the end of a span may be either present or absent.
+A backtrack discards commits, and a later backtrack may bring them back. The expected content is therefore described as
+a set of time spans, whose commits must be present. Only a commit that was in progress at the end of a span may be
+either present or absent.
 """
 
 import math

@@ -63,10 +63,10 @@ def merged_order(live: Sequence[str], config: Sequence[str]) -> list[str]:
 
 
 def remove_paths(value: Any, paths: FieldSet, kept: FieldSet, shape: Shape, at: Path = ()) -> Any:
-    """Return `value` without these paths.
+    """Return `value` without the fields at `paths`, which a server-side apply removes.
 
-    A container that becomes empty is removed too. If another manager owns something in it (`kept`), it becomes null
-    instead, which most schemas then refuse, as in Kubernetes.
+    A dict or list that becomes empty is removed too. If another field manager owns a path inside it, as listed in
+    `kept`, it becomes null instead. Most schemas then reject the null, as in Kubernetes.
     """
     if isinstance(value, dict) and not shape.atomic:
         left = {}

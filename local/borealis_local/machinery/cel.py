@@ -128,7 +128,7 @@ ABSENT = object()
 
 
 def violations(value: Any, schema: Schema, old: Any = ABSENT, path: str = "") -> Iterator[Cause]:
-    """Yield a cause for each rule, at any depth, that the value breaks."""
+    """Yield a validation error for each CEL rule in `schema` that `value`, or a value nested in it, violates."""
     if value is None:
         return
     if rules := [rule for rule in schema.get(_RULES, ()) if _applies(rule["rule"], value, old)]:

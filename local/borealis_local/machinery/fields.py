@@ -1,7 +1,7 @@
-"""Sets of field paths: which manager owns which field, and which fields differ between two objects.
+"""Sets of field paths, with which server-side apply tracks field ownership and compares two objects.
 
-A path is a tuple of FieldsV1 elements (`f:name`, `k:{"name":"x"}`, `v:"x"`). A set holds the paths of leaves, and of
-containers that a manager created itself.
+A path is a tuple of FieldsV1 elements (`f:name`, `k:{"name":"x"}`, `v:"x"`). A set holds the paths of leaf values, and
+of the dicts and lists that a field manager created itself.
 """
 
 import json

@@ -101,7 +101,10 @@ def ownable(obj: Mapping[str, Any]) -> Object:
 
 
 def after_update(live: Mapping[str, Any], new: Object, author: FieldManager, *, shape: Shape, now: str) -> Object:
-    """Return `new` with managedFields as an update by `author` leaves them."""
+    """Return `new` with its managedFields adjusted for an update of `live` by the field manager `author`.
+
+    `author` becomes the sole owner of each added or modified field. Removed fields lose all of their owners.
+    """
     before = ownable(live)
     after = ownable(new)
     change = compare(before, after, shape)

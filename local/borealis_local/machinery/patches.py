@@ -1,7 +1,7 @@
-"""The three older kinds of patch: JSON patch (RFC 6902), merge patch (RFC 7386), strategic merge patch.
+"""Applies Kubernetes patches: JSON patch (RFC 6902), merge patch (RFC 7386) and strategic merge patch.
 
-Each function returns a new object and does not change its arguments. For a strategic merge the shape says how lists
-merge: type map by the first key, type set by value.
+Each function returns a new object and does not change its arguments. In a strategic merge, a `Shape` defines how list
+items are matched: by their first merge key in a list of type `map`, and by value in a list of type `set`.
 """
 
 import copy

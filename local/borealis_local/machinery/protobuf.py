@@ -37,7 +37,7 @@ def decode(body: bytes) -> Message | None:
 
 
 def _message(name: str, data: bytes) -> Message:
-    """Return a message in its JSON form."""
+    """Decode a protobuf message of the type `name` into the equivalent JSON object."""
     known = MESSAGES[name]
     found = Message()
     for number, value in _fields(data):
@@ -58,7 +58,7 @@ def _message(name: str, data: bytes) -> Message:
 
 
 def _value(kind: str, value: int | bytes) -> Any:
-    """Return one value as JSON has it, or None for a time that is not set."""
+    """Convert one protobuf field value to its JSON equivalent. Return None for an unset timestamp."""
     if kind in ("int", "bool"):
         return _int(value) if kind == "int" else bool(_int(value))
     form = _FORMS.get(kind)

@@ -17,7 +17,7 @@ _EMPTY: Schema = {}
 
 
 def prune(value: Any, schema: Schema, *, root: bool = False, path: str = "") -> tuple[Any, list[str]]:
-    """Return the value without the fields that the schema does not know, and the paths of those."""
+    """Return `value` without the fields that the schema does not declare, and the paths of the removed fields."""
     if isinstance(value, dict):
         return _prune_dict(value, schema, root=root, path=path)
     if isinstance(value, list) and isinstance(schema.get("items"), Mapping):

@@ -1,4 +1,4 @@
-"""Environment and command line of a container, from its description.
+"""Builds a container's environment and command line from the pod's spec.
 
 `$(NAME)` is expanded from the variables defined before it, `$$` escapes it, and an unknown name stays as it is, as in
 Kubernetes. Mount paths are replaced by real paths first, so that expanded text is never rewritten again. Values from

@@ -1,13 +1,13 @@
 """The fork server, which starts local mode's containers. It forks an init process (shim) for each container.
 
-A program of the engine spends a second of CPU time on its imports, and a cluster has nine pods. This server imports
-each program once. A container whose command is such a program then runs it without a new interpreter.
+A Borealis program, such as the agent, spends a second of CPU time on its Python imports, and a cluster has nine pods.
+This server imports each program once, so that a forked container can run it without starting a new interpreter.
 
-Each request is one message on standard input, a socket. It names the modules to import, or is `-` for a command that
-must be executed. It carries two descriptors: the container's log, and a stream to the kubelet. On that stream the
-kubelet sends the command as a line of JSON and then its orders (see `shim`). The shim answers with two lines: its
-process id, and in the end the container's exit code. A request without descriptors only has the modules imported. The
-server ends with its input.
+Each request is one message on standard input, which is a socket. It names the modules to import, or is `-` for a
+command that needs an exec. It carries two descriptors: the container's log, and a stream to the kubelet. On that
+stream, the kubelet sends the command as a line of JSON, and later any requests to stop the container (see `shim`). The
+shim answers with two lines: its process ID, and finally the container's exit code. A request without descriptors only
+preloads the modules. The server exits when its input is closed.
 """
 
 import ctypes

@@ -30,7 +30,7 @@ class ProbeState:
     last: bool | None = None
 
     def count(self, success: bool) -> bool | None:
-        """Count one attempt and return the state after it."""
+        """Record one probe result, and return whether the container is healthy; None until a threshold is reached."""
         self.streak = self.streak + 1 if success is self.last else 1
         self.last = success
         threshold = self.success_threshold if success else self.failure_threshold
@@ -58,7 +58,7 @@ async def watch_probe(
 
 
 async def probe_once(probe: Object, *, address: str, ports: Mapping[str, int], run: Exec) -> bool:
-    """Make one attempt and return whether it succeeded."""
+    """Run a container's exec, HTTP or TCP probe once, and return whether it succeeded."""
     timeout = float(probe.get("timeoutSeconds", 1))
     if "exec" in probe:
         return await run(probe["exec"]["command"], timeout)

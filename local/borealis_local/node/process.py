@@ -194,7 +194,7 @@ def base_environment(environ: Mapping[str, str]) -> dict[str, str]:
 
 
 def find_servers(shim_pid: int) -> list[int]:
-    """Return the database servers below a container, without the processes that they have forked."""
+    """Return the process IDs of the database servers in a container, excluding their child processes."""
     found = shim.descendants(shim_pid)
     called = {pid: _name(pid) for pid in found}
     parents = {pid: shim.parent_of(pid) for pid in found if called[pid] in SERVERS}  # None for one that has exited
@@ -209,7 +209,7 @@ def _name(pid: int) -> str:
 
 
 def kill_servers(shim_pid: int) -> list[int]:
-    """Kill the database servers below a container with SIGKILL; return their process ids."""
+    """Send SIGKILL to the database servers in a container, and return their process IDs."""
     killed = find_servers(shim_pid)
     for pid in killed:
         with suppress(ProcessLookupError):  # it has just exited

@@ -1,4 +1,4 @@
-"""The subresources of a pod that only its node can answer: `log`, and `proxy` for GET."""
+"""Serves the pod subresources that the API server delegates to the kubelet: `log`, and GET requests to `proxy`."""
 
 from typing import Final
 

@@ -1,8 +1,8 @@
-"""Volumes of pods as directories: emptyDir, Secret, ConfigMap, claims, ephemeral volumes.
+"""Provides a pod's volumes as host directories: emptyDirs, Secrets, ConfigMaps, PVCs and ephemeral volumes.
 
-Files of a Secret are readable by their owner only; PostgreSQL's account may enter an emptyDir. Directory names are
-short because unix sockets are made in them. An emptyDir exists as long as its pod, also when containers restart.
-`disks` enforces the size of an ephemeral volume.
+A Secret's files are readable only by their owner. An emptyDir is accessible to the system user that runs PostgreSQL,
+and survives container restarts. Directory names are short, because the paths of the unix sockets in them have a length
+limit. The module `disks` enforces the size of an ephemeral volume.
 """
 
 import base64

@@ -106,7 +106,7 @@ class GlobalDatabase:
         self.settle()
 
     def fail_over(self) -> None:
-        """Have the secondary take over without the primary, and wait until it has a writer."""
+        """Fail over to the secondary region, allowing data loss, and wait until that region has a writer."""
         term = self.next_term()
         self.primary, self.secondary = self.secondary, self.primary
         self.primary.declare(primary=self.primary.name, term=term, allowDataLossInTerm=term)

@@ -87,7 +87,10 @@ class Region:
         return next((each for each in self.status().get("conditions", ()) if each["type"] == kind), {})
 
     def find_gateway_host(self) -> str:
-        """Return the address of the gateway's Service; empty until it exists and the status has a certificate."""
+        """Return the cluster IP of the gateway's Service.
+
+        Return "" until the Service exists and the DBCluster's `status.global` has the gateway's certificate.
+        """
         service = self.client.find(f"{CORE}/services/{self.local.name}-gateway")
         return str(service["spec"]["clusterIP"]) if service and self.place().get("certificate") else ""
 
@@ -131,7 +134,7 @@ class Region:
 
     @property
     def logs(self) -> Path:
-        """The directory with the logs of all pods that there ever were, of the operator and of the supervisor."""
+        """The directory with the logs of the region's current and deleted pods, its operator and its supervisor."""
         return State(root=self.local.state).logs
 
     def describe(self) -> str:

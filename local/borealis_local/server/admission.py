@@ -62,7 +62,7 @@ def prepare(resource: Resource, obj: Object) -> tuple[Object, list[str]]:
 
 
 def prune_configuration(resource: Resource, obj: Object) -> tuple[Object, list[str]]:
-    """Return an apply configuration without its unknown fields, and the paths of those."""
+    """Return the body of a server-side apply without unknown fields, and the paths of the removed fields."""
     if resource.schema is None:
         return obj, []
     known, unknown = schema.prune(obj, resource.schema, root=True)

@@ -67,7 +67,7 @@ class Api:
         return [o for o in self.store.list(resource.store, selection.namespace) if chosen(o)]
 
     def delete(self, resource: Resource, namespace: str, name: str, options: DeleteOptions) -> tuple[Object, bool]:
-        """Delete an object; return its last state, and whether it is gone already."""
+        """Request an object's deletion. Return the object, and whether it was removed rather than left terminating."""
         return deletion.delete(self.store, self.writes, resource, namespace, name, options)
 
     def patch_status(self, resource: Resource, obj: Object, status: Object) -> Object:

@@ -1,6 +1,7 @@
-"""The loop of a controller: one pass after each change that matters; passes never overlap.
+"""The reconciliation loop of local mode's controllers, which runs a pass after each relevant change to an object.
 
-Each pass re-examines all objects, so several changes may share one pass. A pass that fails is logged and repeated.
+Passes never overlap. Each re-examines all objects, so several changes may share one pass. A failed pass is logged and
+retried.
 """
 
 import asyncio

@@ -51,7 +51,7 @@ class DeleteOptions:
 def delete(
     store: Store, writes: Writes, resource: Resource, namespace: str, name: str, options: DeleteOptions
 ) -> tuple[Object, bool]:
-    """Delete an object; return its last state, and whether it is gone already."""
+    """Request an object's deletion. Return the object, and whether it was removed rather than left terminating."""
     live = writes.read(resource, namespace, name)
     _check_preconditions(resource, name, live, options)
     admission.enforce_policies(store, _admission_request(resource, live, options))

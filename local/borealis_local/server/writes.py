@@ -1,7 +1,7 @@
-"""Create, update and patch: all of them write through `_validate_and_store`.
+"""Implements the create, update and patch verbs of local mode's Kubernetes API.
 
-Versions, generation, managedFields, validation and the end of a deletion are therefore the same for every verb. All
-calls are synchronous, so each write is atomic.
+All three write through `_validate_and_store`, so they treat resource versions, generations, managedFields, validation
+and the removal of the last finalizer alike. All calls are synchronous, so each write is atomic.
 """
 
 import copy

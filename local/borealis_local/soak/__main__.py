@@ -59,7 +59,7 @@ class Timeline:
 
 
 def main() -> None:
-    """Run a soak, print its summary, and exit with 1 if anything was found."""
+    """Run a soak test, print its summary, and exit with status 1 if any check failed."""
     given = _arguments()
     say = Timeline()
     report = Report(seed=given.seed, engine=ENGINES[given.engine].name, encrypted=not given.plain)

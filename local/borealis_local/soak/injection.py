@@ -133,7 +133,7 @@ def await_successor(local: LocalCluster, epoch: int, when: str) -> None:
 
 
 def is_ready(pod: Pod) -> bool:
-    """Return whether a pod serves in its role."""
+    """Return whether a pod's Ready condition is True."""
     conditions = (pod.get("status") or {}).get("conditions") or ()
     return any(each["type"] == "Ready" and each["status"] == "True" for each in conditions)
 

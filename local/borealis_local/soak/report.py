@@ -51,7 +51,7 @@ class Report:
         return f"{self.images} images made, {images} checked by an attachment; faults: {faults or 'none'}"
 
     def summary(self) -> str:
-        """Return the last line of the output."""
+        """Return the soak test's final output line: `soak: ok` or `soak: FAILED`, followed by its statistics."""
         figures = {
             "seed": self.seed,
             "minutes": self.minutes,

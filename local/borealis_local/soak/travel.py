@@ -210,10 +210,10 @@ class TravelSoak(Soak):
         self._local.until(lambda: self._client.find(path) is None, f"{name} is not deleted")
 
     def _compare(self, name: str, at: float, *, like: float = 0.0, pages: bool = False) -> None:
-        """Compare a cluster's rows with the commits recorded up to `at`. With `pages`, check tables and indexes too.
+        """Verify that the cluster `name` has exactly the rows that were committed as of the time `at`.
 
-        `like` is a time whose content the cluster should match exactly. If a Snapshot was taken then, the checksums are
-        compared.
+        If table checksums were recorded for a Snapshot at the time `like`, the cluster must match them too. With
+        `pages`, also check its tables and indexes for corruption.
         """
         self._await_usable(name)
         rows = defaultdict[str, set[int]](set)

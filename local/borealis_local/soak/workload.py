@@ -18,7 +18,7 @@ class Traffic(Protocol):
         """Begin to write."""
 
     def stop(self) -> None:
-        """Return once the last statement has ended."""
+        """Stop writing, and wait for the running statement to finish."""
 
 
 class Workload(Protocol):

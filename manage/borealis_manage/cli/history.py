@@ -52,9 +52,9 @@ def history(
 ) -> None:
     """Find the transactions that destroyed data.
 
-    These have dropped, truncated or rewritten a table, dropped a database, or updated or deleted many rows. POSITION is
-    the point just before each one, which every --to and --at accepts. A temporary pod searches the transaction log in
-    the backtrack window and in the backup.
+    A transaction is listed if it dropped, truncated or rewrote a table, dropped a database, or updated or deleted many
+    rows. The POSITION column is the log position just before the transaction, which you can pass to --to or --at in
+    other commands. A temporary pod searches the transaction log in the backtrack window and in the backup.
 
     \b
     Examples:

@@ -24,7 +24,10 @@ app = typer.Typer(help="List and apply pending restarts.", no_args_is_help=True,
 @app.command("list")
 @on_kubernetes
 def list_pending(target: Target, cluster: ClusterArgument = "", form: OutputOption = None) -> None:
-    """List the pending restarts for a new engine image or a change of the spec, and reductions of a retention.
+    """List the pending maintenance.
+
+    This includes pod restarts for a new engine image or a spec change, and reductions of a retention period that have
+    not taken effect yet.
 
     \b
     Examples:

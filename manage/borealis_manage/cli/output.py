@@ -42,7 +42,10 @@ def respell(text: str) -> str:
 
 
 def spell(reference: Reference, flags: str = "") -> str:
-    """Render a message's reference to an option as a flag, or to an operation as a command with `flags` appended."""
+    """Return the command-line syntax for an option or operation that a message mentions.
+
+    An option becomes `--name value`. An operation becomes a `borealis` command in backquotes, with `flags` appended.
+    """
     if isinstance(reference, Argument):
         return f"--{reference.name} {reference.value}".rstrip()
     words = (program_name(), reference.name, reference.subject, word((reference.argument,)), flags)
@@ -172,7 +175,10 @@ def show_list(items: Sequence[Mapping[str, Any]], form: str) -> None:
 
 
 def render_age(timestamp: str) -> str:
-    """Return the age of a Kubernetes timestamp, such as `90m` or `3d`, in the largest unit that gives at least 2."""
+    """Format the time since a Kubernetes timestamp, such as `90m` or `3d`.
+
+    Minutes are used from 2 minutes, hours from 2 hours, and days from 2 days.
+    """
     seconds = max(0, int(time.time() - datetime.fromisoformat(timestamp).timestamp()))
     unit, size = next((each for each in (("d", 86400), ("h", 3600), ("m", 60)) if seconds >= 2 * each[1]), ("s", 1))
     return f"{seconds // size}{unit}"

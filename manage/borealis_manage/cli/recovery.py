@@ -37,8 +37,9 @@ def recover(
 ) -> None:
     """Recover a MySQL cluster whose replay has stopped and whose writer is lost.
 
-    Without an option, the command shows the failing transaction. Otherwise, it takes a Snapshot before that
-    transaction, replays all later commits, and lists the rows in doubt.
+    Without an option, the command shows the transaction that the replicas cannot apply. With --apply or --skip, it
+    takes a Snapshot before that transaction, replays all later commits, and lists the rows that may be wrong as a
+    result.
 
     \b
     Examples:

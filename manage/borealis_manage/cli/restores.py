@@ -40,8 +40,9 @@ def restore_tables(
 ) -> None:
     """Copy tables from an earlier point into the running cluster.
 
-    A missing table returns under its name, with its indexes, constraints, triggers and privileges. An existing table is
-    never changed: the command makes a copy, compares the two, and prints the SQL that puts rows back.
+    A table that no longer exists is restored under its original name, with its indexes, constraints, triggers and
+    privileges. An existing table is never changed: the command restores a copy beside it, compares the two, and prints
+    the SQL that puts the old rows back.
 
     \b
     Examples:
@@ -65,7 +66,8 @@ def restore_database(
 ) -> None:
     """Copy a database from an earlier point into the running cluster.
 
-    A database that is missing or empty returns under its name. Any other is never changed, and gets a copy.
+    If the database is missing or empty, it is restored under its original name. Otherwise it is left unchanged, and its
+    earlier state is restored under a new name.
 
     \b
     Examples:

@@ -19,7 +19,10 @@ QUIT = ("\\q", "quit", "exit")  # in a script, the MySQL splitter normalizes all
 
 
 def run(login: Login, trust: Trust | None, commands: Sequence[str], script: Path | None, form: Format | None) -> None:
-    """Run `commands`, else `script`, else stdin. With `form`, print only the rows of the last query, as a list."""
+    """Run SQL with the built-in client: `commands` if given, or else the file `script`, or else standard input.
+
+    If `form` selects JSON or YAML, print only the rows of the last query, as a list.
+    """
     program = CLIENTS[login.engine.name]
     with (
         open_session(login, trust, output.note) as session,

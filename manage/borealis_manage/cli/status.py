@@ -86,7 +86,7 @@ def status(
 
 
 def _watch_plainly(read: Reader, display: StatusDisplay) -> None:
-    """Print the overviews again whenever anything but their timestamps has changed."""
+    """Watch without redrawing the screen: print the clusters' status whenever more than its timestamps has changed."""
     shown = None
     said = ""
     for overviews, problem in live.poll(read):

@@ -125,8 +125,8 @@ def clone(
 ) -> None:
     """Clone a cluster.
 
-    It has its own endpoints and master password, and no readers. It serves before it has the pages, unless it
-    gets another key than its source has.
+    The clone has its own endpoints and master password, and no readers. It accepts queries before its pages have been
+    copied, unless its KMS key differs from the source's.
 
     \b
     Examples:

@@ -59,7 +59,7 @@ class OwnLogins:
         return known is not None
 
     def find_client(self, request: web.Request) -> ApiClient | None:
-        """Return the user's client if the request has the cookie."""
+        """Return the user's API client if the request has the valid session cookie, and otherwise None."""
         given = request.cookies.get(COOKIE, "").encode(errors="replace")
         return self._client if secrets.compare_digest(given, self._session.encode()) else None
 

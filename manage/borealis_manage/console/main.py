@@ -39,7 +39,7 @@ def connect_anonymously(server: str, authority: Path) -> ApiClient:
 
 
 def make_shared_console(server: str, authority: Path, urls: list[str], prometheus: str = "") -> Console:
-    """Return a console whose users log in with their tokens for that API server."""
+    """Return a multi-user console, whose users log in with bearer tokens for the Kubernetes API at `server`."""
     client = connect_anonymously(server, authority)
     logins = TokenLogins(share_connections(client), is_secure=all(url.startswith("https:") for url in urls))
     return Console(logins, urls, prometheus=prometheus)

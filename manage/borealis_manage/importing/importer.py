@@ -103,10 +103,13 @@ class Importer(Protocol):
         """Describe the replication's progress, or return "" if there is no replication. Fail if it has stopped."""
 
     def check_schema(self) -> None:
-        """Fail if the import is under way, and the source's schema is not the one that was copied."""
+        """Raise CommandError if the import is in progress, and the source's schema has changed since it was copied."""
 
     def read_time(self, phase: Phase) -> str:
-        """Return the time of the cut-over, or in phase REHEARSED of its rehearsal. Return "" for a dump file."""
+        """Return when the cut-over took place, or when its trial run did if `phase` is REHEARSED.
+
+        Return "" for the import of a dump file, which has no cut-over.
+        """
 
     def cut_over(self, options: CutoverOptions) -> list[str]:
         """Finish the import: copy the remaining data, verify it against the source, and return any warnings."""

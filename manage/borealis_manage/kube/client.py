@@ -63,9 +63,10 @@ class ApiClient:
         return f"{what} in{scope} {self.place}"
 
     def keep_connection(self) -> "ApiClient":
-        """Return a client whose requests share a connection.
+        """Return a client that keeps its HTTP connection open between requests.
 
-        A network may drop an idle connection unnoticed. Unless the server is local, the caller must retry requests.
+        The network may silently drop an idle connection, so the caller must retry failed requests unless the API server
+        is on this machine.
         """
         pool = cache(lambda: self.open_pool().__enter__())  # urllib3 closes the pool when it is garbage collected
         return replace(self, open_pool=lambda: nullcontext(pool()))

@@ -37,7 +37,7 @@ class Login:
         return self.uri_at([self.host])
 
     def uri_at(self, hosts: Sequence[str]) -> str:
-        """Return the connection URI with other hosts."""
+        """Return the connection URI, with the comma-separated `hosts` in place of this login's host."""
         user, secret, database = (quote(part, safe="") for part in (self.user, self.password, self.database))
         places = ",".join(join_host_port(host, self.port) for host in hosts)
         return f"{self.engine.scheme}://{user}:{secret}@{places}/{database}"
@@ -194,7 +194,7 @@ def _find_pods(client: ApiClient, namespace: str, name: str, *, reader: bool, en
 
 
 def _find_members(client: ApiClient, cluster: Object, endpoint: str) -> list[str]:
-    """Return the pods behind a custom endpoint, or that of an instance."""
+    """Return the ready pods behind a custom endpoint or an instance endpoint. Raise Unavailable if there are none."""
     metadata = cluster["metadata"]
     status = read_status(cluster)
     members = [each.name for each in status.instance_endpoints if each.endpoint == endpoint]

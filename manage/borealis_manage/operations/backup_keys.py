@@ -93,11 +93,13 @@ def check_keys(
 def rewrap_keys(
     connect: Callable[[], ApiClient], store: StoreAccess, cluster: str, uid: str = "", kms_secret: str = ""
 ) -> list[Rewrapped]:
-    """Wrap the data keys of one cluster's backups and exported logs under the newest version of their KMS key.
+    """Re-encrypt the data keys of a cluster's backups and exported logs under the newest version of their KMS key.
 
-    If the store has data from several clusters with this name, `uid` must select one. The existing cluster is not
-    assumed, because it rewraps its own keys. Its `kmsSecret` is not used for the other clusters' data, because the same
-    key name may refer to a different key under different credentials.
+    If the store has data from several clusters with this name, `uid` must select one. It does not default to the
+    cluster that currently exists, because that cluster re-encrypts its keys by itself.
+
+    The current cluster's `kmsSecret` is used only for its own data, because the same key name may refer to a different
+    key under different credentials.
     """
 
     async def work(opened: ObjectStore) -> list[Rewrapped]:

@@ -1,6 +1,6 @@
-"""The backups in an object store: listing them, verifying one, and planning a restore.
+"""Lists and verifies the backups in an object store, and plans restores from them.
 
-These functions run an event loop of their own, so a server calls them in a thread.
+These functions start their own asyncio event loop, so an asynchronous caller must run them in a thread.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -136,9 +136,10 @@ def find_restored_spec(
 
 
 async def _choose(store: ObjectStore, cluster: str, point: Point, *, asked: str, live: str) -> Contents:
-    """Choose the backup to restore: the one with the uid `asked`, or else one that covers `point`.
+    """Choose the backup to restore. If the user specified a uid in `asked`, return the backup with that uid.
 
-    The latter belongs to the existing cluster, whose uid is `live`, or else to the only cluster that has had this name.
+    Otherwise, choose a backup that covers `point` among those of the existing cluster, whose uid is `live`. If `live`
+    is empty, the store must have backups of only one cluster named `cluster`, and the choice is made among these.
     """
     if asked:
         return await choice.choose_backup(store, cluster, uid=asked)

@@ -140,12 +140,12 @@ def is_temporary(cluster: Mapping[str, Any]) -> bool:
 
 
 def is_stopped(cluster: Mapping[str, Any]) -> bool:
-    """Return whether a cluster is meant to be stopped. Its pods may still run."""
+    """Return whether a cluster's `spec.stopped` is true. Its pods may still be running."""
     return (cluster.get("spec") or {}).get("stopped") is True
 
 
 def require_running(cluster: Mapping[str, Any]) -> None:
-    """Raise InvalidState if a cluster is meant to be stopped."""
+    """Raise InvalidState if a cluster's `spec.stopped` is true."""
     if is_stopped(cluster):
         name = cluster["metadata"]["name"]
         raise InvalidState(

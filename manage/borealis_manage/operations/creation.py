@@ -1,7 +1,7 @@
-"""The creation of a DBCluster, empty or from a source, and the wait until it serves.
+"""Creates a DBCluster, either empty or as a clone or restore, and waits until it is ready.
 
-A `plan_` function decides and changes nothing, so that its caller can show the plan first. `create_planned` carries it
-out. A cluster that exists is never changed: a repeated request waits for it, and a different one is refused.
+The `plan_` functions have no side effects, so the caller can show a plan before `create_planned` carries it out. An
+existing cluster is never changed: an identical request only waits for it, and a conflicting request is refused.
 """
 
 from collections.abc import Iterator, Mapping
@@ -86,9 +86,9 @@ def plan_clone(
     version: str = "",
     asked: Mapping[str, Any] | None = None,
 ) -> ClusterPlan:
-    """Plan a clone of a DBCluster, with the further fields `asked`.
+    """Plan a clone of the DBCluster `source`. `asked` has spec fields that override the inherited ones.
 
-    `point` has `time`, `lsn` or `snapshot`, or is empty for the present.
+    `point` selects the state to clone by `time`, `lsn` or `snapshot`. If it is empty, the current state is cloned.
     """
     origin = {} if "snapshot" in point else {"cluster": source["metadata"]["name"]}
     origin |= {**point, "mode": "copyOnWrite" if copy_on_write else "copy"}
@@ -110,7 +110,10 @@ def plan_clone(
 
 
 def plan_own_restore(client: ApiClient, source: Object, name: str, point: Mapping[str, str]) -> ClusterPlan:
-    """Plan a restore from a DBCluster's current backup. Unlike `backups.plan_restore`, it needs no store access."""
+    """Plan a new cluster that is restored from the current backup of the existing DBCluster `source`.
+
+    Unlike `backups.plan_restore`, this needs no access to the object store.
+    """
     origin = {"backup": render_own_backup(source), **point}
     planned = plan_cluster(client, name, inheritance.inherit(source["spec"]) | {"source": origin})
     return replace(planned, left_out=inheritance.list_left_out(source["spec"], readers=DEFAULT_READERS))
@@ -178,7 +181,7 @@ def create_planned(client: ApiClient, plan: ClusterPlan) -> Object:
 
 
 def render_cluster(plan: ClusterPlan) -> Object:
-    """Return the manifest of a plan."""
+    """Return the Kubernetes manifest of the planned DBCluster."""
     return clusters.render_object("DBCluster", plan.name, plan.spec)
 
 

@@ -47,7 +47,7 @@ def declare(
 
 
 def select_role(client: ApiClient, cluster: Object, name: str) -> Object:
-    """Return the DatabaseRole of a role, or raise NotFound."""
+    """Return the DatabaseRole object that declares the SQL role `name` in a cluster, or raise NotFound."""
     owner = cluster["metadata"]["name"]
     if (found := _find(client, ROLE, owner, name)) is None:
         known = ", ".join(map(name_in_sql, list_declared(client, ROLE, owner)))

@@ -115,7 +115,10 @@ async def _choose_logs(store: ObjectStore, cluster: str, uid: str, log: LogName)
 
 
 def _unwrap_keys(connect: Callable[[], ApiClient], logs: StoredLogs, secret: str) -> KeyRing | None:
-    """Return the data keys of an encrypted cluster's logs; None for a plain one. `secret` has the KMS's settings."""
+    """Decrypt and return the data keys of a cluster's exported logs. Return None if the logs are not encrypted.
+
+    `secret` names the Secret with the settings for accessing the KMS.
+    """
     wrapped = next((run.key_ring for run in reversed(logs.runs) if run.key_ring), None)
     if wrapped is None:
         return None

@@ -16,9 +16,10 @@ from borealis_manage.progress import Progress
 
 
 def plan_failover(client: ApiClient, cluster: Object, to: str) -> Object | None:
-    """Return the value of spec.failover, or None if `to` is the writer already. `to` names a DBInstance or its pod.
+    """Validate a switchover, and return the `spec.failover` value that requests it.
 
-    Raise NotFound for an unknown instance, and CommandError if the cluster has no writer or no second instance.
+    `to` optionally names the DBInstance or pod to promote. Return None if it is already the writer. Raise NotFound for
+    an unknown instance, and CommandError if the cluster has no writer or no second instance.
     """
     name = cluster["metadata"]["name"]
     status = read_status(cluster)

@@ -1,6 +1,6 @@
-"""The spec fields that a clone or a restored cluster inherits from its source: all except those listed here.
+"""Determines which spec fields a clone or a restored cluster inherits from its source cluster.
 
-A field that a later release adds is therefore inherited, unless it gets a line below.
+This module lists only the fields that are not inherited, so a newly introduced field is inherited by default.
 """
 
 from collections.abc import Mapping

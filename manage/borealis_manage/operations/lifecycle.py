@@ -18,7 +18,10 @@ UNRELATED: Final = (Operation.UPGRADE_CHECK, Operation.RESYNC)  # no change of t
 
 
 def find_change(cluster: Mapping[str, Any]) -> OperationState | None:
-    """Return `status.operation` if a running or waiting operation may result from a spec change; otherwise None."""
+    """Return the DBCluster's `status.operation` if the operator may still be applying a spec change; otherwise None.
+
+    Upgrade rehearsals and resynchronizations are ignored, because no spec change causes them or waits for them.
+    """
     if (operation := read_status(cluster).operation) is None:
         return None
     kinds = (operation.kind, *(each.kind for each in operation.waiting))

@@ -261,7 +261,10 @@ class LogFollower:
         after: datetime | None,
         lead_in: int,
     ) -> None:
-        """Start delivering the lines logged after the time `after`, or else start with the last `lead_in` lines."""
+        """Start a thread that streams a pod's log to `deliver`.
+
+        It begins with the lines logged after the time `after`, or with the last `lead_in` lines if `after` is None.
+        """
         self._lead_in = lead_in
         self.after = after  # time of the last line that was delivered
         self._client = client

@@ -1,6 +1,6 @@
-"""Opens an object store from this machine, with the keys of a Secret or of the environment.
+"""Opens an object store from this machine, with the credentials in a Secret or in the environment.
 
-`read_store` runs an event loop of its own, so a server calls it in a thread.
+`read_store` starts its own asyncio event loop, so an asynchronous caller must run it in a thread.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Snapshots: taking, finding and deleting them. `creation` restores one."""
+"""Takes, finds and deletes Snapshots. The module `creation` restores a Snapshot into a new cluster."""
 
 import secrets
 from collections.abc import Iterable

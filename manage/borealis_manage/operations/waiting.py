@@ -102,7 +102,11 @@ class Wait:
         return found
 
     def pause(self, pending: Pending) -> None:
-        """Report progress, and sleep until the next poll. Raise TimedOut, or NotInstalled if no operator reacts."""
+        """Report progress, and sleep until the next poll.
+
+        Raise TimedOut after the timeout. Raise NotInstalled if the request has gone unnoticed for so long that the
+        operator does not seem to be running.
+        """
         waited = time.monotonic() - self._began
         if not pending.noticed and waited > UNNOTICED_S:
             raise NotInstalled(

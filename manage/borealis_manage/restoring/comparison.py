@@ -1,7 +1,8 @@
-"""Generates the SQL that compares a restored copy with its live table, and the SQL that puts rows back.
+"""Generates the SQL that compares a restored copy with its live table, and the SQL that puts the old rows back.
 
-In all statements the copy is `c` and the live table is `t`. Rows are matched by the key that the table had. Without
-one they are matched by all their values, so a changed row counts as one missing and one new row.
+In all statements, the copy has the alias `c`, and the live table `t`. Rows are matched by the table's key as of the
+restore point. If it had no key, rows are matched by all their values, so a changed row counts as one missing and one
+new row.
 """
 
 from collections import defaultdict
@@ -14,7 +15,10 @@ from borealis_manage.restoring.values import RestoredTable, RestoreResult
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Dialect:
-    """The SQL templates that differ between the engines. Each `{}` is a list of values."""
+    """The engine-specific SQL templates for comparing a live table with its restored copy, and for repairing it.
+
+    Each `{}` is a placeholder for a list of values.
+    """
 
     differs: str
     digest: str  # one value that is equal for equal rows

@@ -1,1 +1,1 @@
-"""What a soak writes to MySQL, and checks there."""
+"""The write workloads and consistency checks of a soak test on MySQL."""

@@ -35,7 +35,7 @@ class Transfers(MysqlChanges):
 
 
 class MysqlWorkload:
-    """The `Workload` of MySQL."""
+    """The tables, write load and consistency checks of a soak test on MySQL."""
 
     spec: Mapping[str, object] = {"engine": MYSQL.name, "parameters": {COMPARE_SECONDS: str(COMPARE_S)}}
     logical = True

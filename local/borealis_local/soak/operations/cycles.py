@@ -229,7 +229,7 @@ class OperationsSoak:
         eventually_sync(is_done, explain, seconds=SETTLE_S, every=LOOK_S)
 
     def _await_commit(self) -> None:
-        """Wait until the primary acknowledges a new commit, unless it is meant to be stopped."""
+        """Wait until the primary region acknowledges a new commit, unless its cluster has `spec.stopped` set."""
         since = time.time()
 
         def find_silence() -> Iterator[str]:

@@ -1,1 +1,1 @@
-"""What a soak writes to PostgreSQL, and checks there."""
+"""The write workloads and consistency checks of a soak test on PostgreSQL."""

@@ -1,7 +1,8 @@
-"""Changes of tables, indexes and databases, drawn from a seed, whose result can be checked at any moment.
+"""The PostgreSQL statements of a soak test: seeded random changes to tables, indexes and databases.
 
-Invariant: every transaction changes `soak_left` and `soak_right` alike. The two are then vacuumed, rewritten, emptied
-and indexed differently, so that a page which is missing or too old shows as a difference between them.
+Invariant: every transaction changes the tables `soak_left` and `soak_right` identically, so they can be compared at any
+moment. The two are vacuumed, rewritten, emptied and indexed differently, so a missing or stale page shows up as a
+difference between them.
 """
 
 from collections.abc import Iterator, Mapping

@@ -49,7 +49,7 @@ class TpcB(threading.Thread):
 
 
 class PostgresWorkload:
-    """The `Workload` of PostgreSQL."""
+    """The tables, write load and consistency checks of a soak test on PostgreSQL."""
 
     spec: Mapping[str, object] = {"engine": POSTGRESQL.name, "extensions": [{"name": name} for name in EXTENSIONS]}
     logical = False

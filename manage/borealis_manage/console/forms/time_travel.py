@@ -1,4 +1,4 @@
-"""The actions of the time line: Snapshots, backtracks, clones and restores."""
+"""The console actions on the time travel page: Snapshots, backtracks, clones and restores."""
 
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime

@@ -18,7 +18,10 @@ from borealis_manage.operations.waiting import FOR_THE_OPERATOR
 
 
 def show_declared(visit: Visit) -> Page:
-    """Show the databases that exist or are declared, the DatabaseRoles and the slots."""
+    """Show the page that lists a cluster's databases, DatabaseRoles and replication slots.
+
+    A database is listed if it exists on the server, or if a Database object declares it.
+    """
     overview = assemble(Observation(now=datetime.now(UTC), cluster=visit.cluster))
     databases, roles = (
         [_summarize(each) for each in declarations.list_declared(visit.client, kind, visit.name)]

@@ -34,7 +34,10 @@ ALL: Final = "all"
 
 
 def show_performance(visit: Visit) -> Page:
-    """Show the period of length `span` that ends at `until`, or now."""
+    """Show the Performance page, with a cluster's database load and metrics for one period.
+
+    The query parameter `span` is the period's length, and `until` is its end, which defaults to now.
+    """
     spans = [*SPANS, WEEK] if visit.prometheus else [*SPANS]
     span = visit.given["span"] if visit.given.get("span") in spans else DEFAULT
     until = visit.given.get("until", "").strip()

@@ -49,7 +49,7 @@ def start_search(visit: Visit) -> Redirect:
 
 
 def list_search_values(visit: Visit) -> dict[str, object]:
-    """Return the template variables of transactions.html, other than the search itself."""
+    """Return the template variables for the transaction search: its form values, and functions to format results."""
     return {
         "asked": {name: visit.given[name] for name in (*FIELDS, "search") if visit.given.get(name)},
         "periods": PERIODS,

@@ -37,7 +37,7 @@ class Grant:
     grantable: bool
 
     def covers(self, database: str) -> bool:
-        """Return whether the grant is on that database or on one of its objects, and not on all databases."""
+        """Return whether this grant applies to `database` or to an object in it. Global grants do not count."""
         if self.table != "*" or self.database == database:
             return self.database == database
         parts = re.findall(r"\\.|.", self.database)

@@ -126,7 +126,7 @@ def create_all(target: ImportSession, definitions: Iterable[Definition], *, lega
 
 
 def explain_refusal(title: str, error: CommandError) -> CommandError:
-    """Return the error for an object that a server refuses."""
+    """Return the error "cannot import <title>" for a schema object, with the server's `error` and a remedy."""
     remedy = error.remedy or ("change it in the source, or add ", Argument("leave-out", f"'{title}'"))
     return OperationFailed(
         f"cannot import {title}: {error.problem}", field=error.field, remedy=remedy, reason=error.reason

@@ -65,7 +65,7 @@ class DumpFile:
             return f"a file of {self.path.stat().st_size} bytes ({hashlib.sha256(data.read(1 << 16)).hexdigest()[:8]})"
 
     def estimate_size(self) -> int:
-        """Return about how many bytes the databases will have, with their indexes."""
+        """Estimate from the file's size how many bytes the loaded databases will occupy, including indexes."""
         with self.open() as (data, _):
             return self.path.stat().st_size * (10 if isinstance(data, gzip.GzipFile) else 2)
 

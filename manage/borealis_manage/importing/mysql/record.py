@@ -77,7 +77,7 @@ class ImportRecord:
         self._own = f"where scope = {self._scope}"
 
     def read(self) -> tuple[Phase, MysqlPlan] | None:
-        """Return the phase and the plan, or None if no import has begun."""
+        """Return the import's saved phase and plan, or None if no import has begun."""
         made = f"select 1 from information_schema.tables where table_schema = '{SCHEMA}' and table_name = 'imports'"
         if not self._target.ask(made) or not (rows := self._target.ask(f"select phase, plan from {TABLE} {self._own}")):
             return None
@@ -92,7 +92,7 @@ class ImportRecord:
         self.write(Phase.SCHEMA, plan)
 
     def write(self, phase: Phase, plan: MysqlPlan) -> None:
-        """Record a phase and the plan."""
+        """Save the import's current phase and its plan on the target."""
         text = quote_text(json.dumps(render_value(plan)))
         self._target.run(f"replace into {TABLE} values ({self._scope}, '{phase.name}', now(), {text})")
 

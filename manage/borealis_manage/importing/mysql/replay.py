@@ -42,7 +42,7 @@ _TRUNCATE: Final = re.compile(rf"TRUNCATE\s+(?:TABLE\s+)?(?:({NAME})\s*\.\s*)?({
 
 
 def catch_up(context: ImportContext, seconds: float = math.inf, *, skip_statement: bool = False) -> int:
-    """Apply all that the source has committed by now, and return the number of changes.
+    """Apply the source's binlog, up to its current end, to the target. Return the number of changes applied.
 
     With `skip_statement`, skip the statement at which the previous replay stopped.
     """

@@ -1,6 +1,7 @@
-"""Copies the rows of tables from one snapshot of the source, and compares tables.
+"""Copies table rows from a consistent snapshot of the source to the target, and compares the two servers' tables.
 
-Invariant: the snapshot of the replicated tables has exactly the transactions before its position in the binlog.
+Invariant: the snapshot of the replicated tables contains exactly the transactions before its recorded binlog position,
+from which replication continues.
 """
 
 import secrets

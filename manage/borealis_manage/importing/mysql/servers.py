@@ -202,12 +202,12 @@ def _explain(error: Exception) -> tuple[int, str]:
 
 
 def encode(text: str) -> bytes:
-    """Return the bytes of a statement."""
+    """Encode SQL text as UTF-8, converting surrogate escapes back to the bytes that they stand for."""
     return text.encode(errors="surrogateescape")
 
 
 def decode(data: bytes) -> str:
-    """Return bytes as text from which `encode` restores them."""
+    """Decode UTF-8 without loss. Invalid bytes become surrogate escapes, which `encode` converts back."""
     return data.decode(errors="surrogateescape")
 
 

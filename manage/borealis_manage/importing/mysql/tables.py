@@ -51,7 +51,7 @@ class TableColumn:
         return b"'" if self.kind in _PLAIN else f"_{charset}'".encode()
 
     def render(self, value: bytes | None) -> bytes:
-        """Return the literal of a value."""
+        """Format a value of this column as an SQL literal or expression. None becomes NULL."""
         if value is None:
             return b"null"
         if self.kind == "json" and (built := build_json(value)):
@@ -95,7 +95,7 @@ class TargetTable:
         )
 
     def render_row(self, stored: Row) -> bytes:
-        """Return the values of the stored columns in parentheses."""
+        """Format one row for the VALUES clause of an INSERT. `stored` has the values of the non-generated columns."""
         return b"(" + b",".join([each.render(value) for each, value in zip(self.stored, stored, strict=True)]) + b")"
 
     def keep_stored(self, row: Row) -> Row:

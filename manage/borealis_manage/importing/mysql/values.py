@@ -71,7 +71,11 @@ class EventReader:
 
 
 def read_value(reader: EventReader, kind: int, meta: bytes, *, unsigned: bool, binary: bool) -> bytes:
-    """Return the next value. `meta` is the column's metadata in the table map; `binary` says that it is a BINARY."""
+    """Decode the next column value, of the MySQL type `kind`, from a binlog row event.
+
+    `meta` is the column's metadata from the table map event. `binary` marks a BINARY column, whose value is padded with
+    zero bytes to its full length.
+    """
     if kind in INTEGERS:
         return b"%d" % int.from_bytes(reader.take(INTEGERS[kind]), "little", signed=not unsigned)
     if kind == VARCHAR:

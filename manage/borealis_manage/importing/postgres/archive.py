@@ -73,7 +73,7 @@ class Archive:
         return parse_entries(_run([self.programs / "pg_restore", "--list", "--verbose", self.path]))
 
     def digest(self) -> str:
-        """Return a digest that is equal for equal dumps."""
+        """Return a hash of the archive's SQL, ignoring the parts that vary between dumps of an unchanged database."""
         script = _run([self.programs / "pg_restore", "--file=-", self.path])
         return hashlib.sha256(_VOLATILE.sub("", script).encode()).hexdigest()
 
@@ -144,7 +144,10 @@ def _explain(errors: str, status: int) -> str:
 
 
 def dump(programs: ClientPrograms, source: Database, *options: str) -> AbstractContextManager[Archive]:
-    """Dump the source like `dump_all`, but without the objects that an import omits."""
+    """Run pg_dump on the source, excluding the objects that an import never copies.
+
+    Return a context manager that yields the archive, and deletes it on exit.
+    """
     return dump_all(programs, source, *_NOT_IMPORTED, *options)
 
 

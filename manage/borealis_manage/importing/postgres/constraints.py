@@ -53,7 +53,10 @@ def find_late(source: Session) -> set[int]:
 
 
 def find_keys(source: Session, replicated: list[str]) -> tuple[set[int], set[int]]:
-    """Return two sets of foreign key OIDs: those that can be added right after the initial copy, and the others."""
+    """Return the OIDs of the source's foreign keys in two sets, according to when the target can create them.
+
+    Keys in the first set can be added right after the initial copy. Keys in the second must wait for the cut-over.
+    """
     plain = set(column(source, _PLAIN_KEYS, replicated, replicated))
     return plain, set(column(source, _KEYS)) - plain
 

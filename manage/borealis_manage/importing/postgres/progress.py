@@ -114,7 +114,10 @@ class Watch:
 
 
 def catch_up(job: Import, plan: ImportPlan, seconds: float = math.inf) -> None:
-    """Wait until all replicated tables are copied, and have what the source had committed by then."""
+    """Wait until the initial copy is complete, and the target has caught up with the source.
+
+    The goal is the source's WAL position when the copy is first seen to be complete. Raise TimedOut after `seconds`.
+    """
     began = answered = time.monotonic()
     goal = 0
     watch = Watch(job, plan, resumptions=RESUMPTIONS)

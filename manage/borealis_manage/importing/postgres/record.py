@@ -54,7 +54,7 @@ def update_plan(target: Session, plan: ImportPlan) -> None:
 
 
 def read_record(target: Session) -> tuple[Phase, ImportPlan] | None:
-    """Return the last phase and the plan, or None if no import has begun."""
+    """Return the latest phase that the import has reached, and its saved plan; None if no import has begun."""
     if column(target, f"select to_regclass('{SCHEMA}.phases')") == [None]:
         return None
     rows = target.execute(f"select phase, plan from {SCHEMA}.phases")

@@ -1,9 +1,11 @@
 """Temporary changes to the target that let the import create objects and copy rows without a superuser.
 
-- A helper role with the import's name provides privileges: CREATE on all schemas, because only a superuser can give a
-  table to a role without it, and access to objects that the source denies even to their owners.
-- Functions get a search path. Workers and pg_restore run with an empty one, and the source's applications do not.
-- The master user gets the settings that the subscription's workers need, whatever the database's are.
+- A helper role, named after the import, provides CREATE on all schemas, because only a superuser can transfer a table
+  to an owner that lacks this privilege. It also provides access to objects whose owners have had their own privileges
+  revoked on the source.
+- Functions get a search_path, because replication workers and pg_restore use an empty one, unlike the applications for
+  which the functions were written.
+- The master user gets the settings that replication workers need, which override the database's settings.
 
 Invariant: `render_removal` undoes all of these changes, and is safe to repeat.
 """

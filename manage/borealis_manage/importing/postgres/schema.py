@@ -67,8 +67,8 @@ def render_lock(plan: ImportPlan) -> str:
 def accept_differences(job: Import, source: Session, target: Session, plan: ImportPlan) -> ImportPlan:
     """Record the current schema differences between source and target as accepted, and return the updated plan.
 
-    Each new difference adds a warning to the plan. On the first call, only differences in privileges do, because the
-    others have been reported already or are only a matter of formatting.
+    Each new difference adds a warning to the plan. The first call warns only about privileges, because any other
+    initial difference has been reported already, or is only a matter of formatting.
     """
     found = _find_differences(job, source, target, plan, complete=False)
     if plan.accepted is None:

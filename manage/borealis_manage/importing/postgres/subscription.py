@@ -221,7 +221,11 @@ def probe(target: Session, name: str) -> str:
 
 
 def _connect(source: Session, target: Session, statement: str, name: str, inside: Mapping[str, str]) -> None:
-    """Run a statement on the target that takes the subscription's name and a connection string of the source."""
+    """Run a subscription statement that makes the target connect to the source. Raise Unavailable if it cannot.
+
+    `statement` is a template with placeholders for the subscription's `name` and the source's connection string.
+    `inside` overrides parameters of that connection string.
+    """
     info = source.info
     options = " ".join(f"-c {setting}" for setting, since in _FOR_SENDERS.items() if since <= major_of(source))
     parameters = {key: value for key, value in info.get_parameters().items() if key in ("sslmode", "channel_binding")}

@@ -75,7 +75,8 @@ def guess_version(cluster: Object, point: Mapping[str, str]) -> str:
 def _precedes(point: Mapping[str, str], time: str, lsn: str, *, margin: timedelta = timedelta()) -> bool:
     """Return whether a restore point is before a bound, which is given both as a `time` and as an `lsn`.
 
-    The point is compared with the value of its own kind. If that value is empty, the result is False.
+    A point that is an LSN is compared with `lsn`, and one that is a time with `time` minus `margin`. Return False if
+    the value needed for the comparison is empty.
     """
     if "lsn" in point and lsn:
         return parse_lsn(point["lsn"]) < parse_lsn(lsn)

@@ -44,7 +44,7 @@ def open_clone(
     *,
     writable: bool = False,
 ) -> Iterator[Object]:
-    """Yield a DBCluster that serves the data of `cluster` at a point, and delete it afterwards."""
+    """Create a temporary clone of `cluster` as of `point`, yield it once it is ready, and delete it afterwards."""
     wait_for = f"{cluster['metadata']['name']} as of {points.describe_point(point)} is not ready"
     failure = points.explain_unreached(cluster, point)
     tried = list[Place]()

@@ -60,7 +60,10 @@ def replace_address(
 
 
 def contact_progress(member: Member, *, region: str, argument: Argument) -> Verdict:
-    """Return DONE once `member` can reach `region`. `argument` is the option to suggest for changing the address."""
+    """Return DONE once the gateway of the region `member` can reach the peer `region`, and Pending until then.
+
+    The Pending message suggests the command option `argument` for specifying a different gateway address.
+    """
     if clusters.is_observed(member.cluster) and member.find_state(region) not in ("", standing.UNREACHABLE):
         return DONE
     why = member.explain(ConditionType.GLOBAL_REPLICATION) or f"waiting for an answer of {region}"

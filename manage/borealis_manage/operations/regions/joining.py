@@ -283,10 +283,10 @@ def _open_gateway(plan: JoinPlan, member: Member, side: Side, wait: Wait) -> Mem
 
 
 def gateway_progress(member: Member, *, has_address: bool, argument: Argument) -> Verdict:
-    """Return DONE once a region's gateway has a certificate and an address.
+    """Return DONE once a region's gateway has a certificate and an address, and Pending until then.
 
-    Also return DONE if the cluster turns out to have had another region name in an earlier global database, which the
-    caller must then handle.
+    The wait also ends early if the status shows that the cluster belonged to an earlier global database under a
+    different region name. The caller must check for that case.
     """
     observed = clusters.is_observed(member.cluster)
     certificate = member.known.certificate

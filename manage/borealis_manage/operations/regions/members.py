@@ -62,8 +62,8 @@ class Member:
     def primary(self) -> str:
         """The name of the primary region according to this region, or "" if it is unknown.
 
-        A cluster that was recreated from the primary's manifest has that region's name but none of its data. It is not
-        reported as the primary.
+        The result is also "" if a secondary's status names its own region as the primary. This happens when the
+        primary's DBCluster is recreated from its manifest, so that it has the same region name but none of the data.
         """
         if not self.known.role:
             return str(self.asked.get("primary") or self.region)
@@ -78,7 +78,7 @@ class Member:
 
     @property
     def next_term(self) -> int:
-        """The lowest `spec.global.term`, the request's sequence number, for a new switchover or failover."""
+        """The `spec.global.term` for a new switchover or failover: one above every term that this region knows."""
         return max(self.term, int(self.asked.get("term", 1))) + 1
 
     @property
@@ -114,7 +114,7 @@ class Member:
         return self.known.find_peer(region).state
 
     def explain(self, kind: ConditionType) -> str:
-        """Return the message of a condition that is False; empty otherwise."""
+        """Return the message of the DBCluster's condition `kind` if that condition is False, and otherwise ""."""
         condition = self.status.condition(kind)
         return condition.message if condition.is_false else ""
 
@@ -131,7 +131,7 @@ class Member:
 
 
 def read_member(client: ApiClient, name: str) -> Member:
-    """Return the DBCluster of that name, or the only one if `name` is empty."""
+    """Read a region's DBCluster: the one called `name`, or the only one in the namespace if `name` is empty."""
     return Member(client, clusters.select_cluster(client, client.namespace, name))
 
 

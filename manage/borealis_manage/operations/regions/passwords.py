@@ -14,7 +14,7 @@ MARK: Final = "borealis.dev/copy-of"  # annotation of a Secret that this module 
 
 
 def name_copy(cluster: str) -> str:
-    """Return the name of the Secret with a secondary's copy of the password."""
+    """Return the name of the Secret in which a secondary region keeps its copy of the primary's master password."""
     return f"{cluster}-global-password"
 
 

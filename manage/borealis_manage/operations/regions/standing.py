@@ -144,7 +144,10 @@ def _name_role(member: Member, region: str) -> str:
 def _measure_secondary(
     own: RegionSummary, member: Member, gateway: GatewayStatus | None, now: datetime
 ) -> tuple[RegionSummary, float | None]:
-    """Return the secondary with its lag, and the seconds of commits that a failover could lose, or None if unknown."""
+    """Return a secondary region's summary, `own`, with its replication lag added, and the potential data loss.
+
+    The loss is the number of seconds of commits that a failover to this region could lose, or None if it is unknown.
+    """
     own = replace(own, message=gateway.message if gateway else "")
     if gateway and gateway.at_stake_s is not None:
         return replace(own, lag_seconds=gateway.lag_s, lag_bytes=gateway.lag_bytes), gateway.at_stake_s

@@ -208,7 +208,10 @@ def takeover_progress(member: Member, *, to: str) -> Verdict:
 
 
 def cancel_switchover(member: Member) -> tuple[Member, bool]:
-    """Cancel a switchover. Return the primary, and whether one was pending. Raise CommandError if it is too late."""
+    """Cancel a switchover between regions. Raise CommandError if it is too late.
+
+    Return the primary region's updated state, and whether there was a switchover to cancel.
+    """
     members.require_mandate_known(member)
 
     def decide(live: Member) -> Object:

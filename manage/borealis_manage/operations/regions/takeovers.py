@@ -31,7 +31,7 @@ class RemovalPlan:
 
 
 def is_taking_over(member: Member) -> bool:
-    """Return whether a region is the primary, or is asked to become it by a failover."""
+    """Return whether a region is already the primary, or has a pending failover request that would promote it."""
     term = member.asked.get("term", 1)
     asked = member.asked.get("primary") == member.region and member.asked.get("allowDataLossInTerm") == term
     return member.primary == member.region or (asked and term > member.term)

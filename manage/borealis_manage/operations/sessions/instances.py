@@ -36,7 +36,10 @@ class SessionControl(Protocol):
 
 
 def choose_instances(client: ApiClient, cluster: Object, wanted: str) -> dict[str, str]:
-    """Return the role of each instance that has the `wanted` name or role, or of all. The writer comes first."""
+    """Return a map from instance name to role, with the writer first.
+
+    `wanted` selects instances by name or role. If it is empty, all instances are included.
+    """
     chosen = dict[str, str]()
     for pod in pods.list_instance_pods(client, cluster, wanted):
         chosen.setdefault(pods.name_instance(pod), pods.label(pod, pods.ROLE))

@@ -1,4 +1,4 @@
-"""Sessions at the endpoints of a cluster, with the driver of its engine."""
+"""Opens SQL sessions with the driver for a cluster's engine, and tests whether the cluster accepts logins."""
 
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager

@@ -14,7 +14,7 @@ _ZERO_FILL: Final = re.compile(r"^0+(?=\d)")  # MySQL's attribute ZEROFILL
 
 
 class ValueKind(Enum):
-    """How the text of a column becomes JSON."""
+    """How the text values of a result column are converted for JSON output."""
 
     TEXT = auto()
     JSON = auto()  # it is JSON already, as integers and floats are

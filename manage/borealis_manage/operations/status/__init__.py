@@ -1,1 +1,1 @@
-"""The state of a DBCluster at a glance: `observation` reads it, `assembly` makes an `Overview` of what was read."""
+"""Gathers the data for `borealis status`. `observation` reads a cluster's objects, and `assembly` summarizes them."""

@@ -1,4 +1,7 @@
-"""Makes overviews of DBClusters. Any field of a status may be missing, as with an older operator."""
+"""Builds the overview of each DBCluster that `borealis status` displays.
+
+Every field of a DBCluster's status is treated as optional, because an older operator may not write it.
+"""
 
 from collections.abc import Sequence
 
@@ -29,9 +32,10 @@ from borealis_manage.operations.times import render_time
 
 
 def read_overviews(client: ApiClient, name: str = "", *, everywhere: bool = False) -> list[Overview]:
-    """Return the status overview of the named DBCluster, or of all in the namespace (in all, with `everywhere`).
+    """Return the status overview of the DBCluster `name`, or of every DBCluster in the namespace if `name` is empty.
 
-    Replication lag is read only for a single cluster, because it takes one request per pod.
+    `everywhere` extends the list to all namespaces. Replication lag is read only if there is a single cluster, because
+    it takes one request per pod.
     """
     if name:
         found = [clusters.select_cluster(client, client.namespace, name)]

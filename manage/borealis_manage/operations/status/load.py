@@ -25,7 +25,7 @@ NO_SUCH_PATH: Final = "404: Not Found"  # an agent's answer; the API server's fo
 
 
 class Sampling(StrEnum):
-    """Whether an instance samples its sessions."""
+    """Whether an instance reports the session samples from which database load is computed, and if not, why."""
 
     ON = "sampling"
     STARTING = "no-samples"

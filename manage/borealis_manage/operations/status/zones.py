@@ -100,7 +100,7 @@ def _summarize_node(seen: Observation, entry: StorageNodeEntry, *, joining: bool
 
 
 def find_durable_lsn(seen: Observation) -> int:
-    """Return the highest durable LSN that an instance has just reported; 0 if none has."""
+    """Return the highest durable LSN in the metrics that were read from the instances, or 0 if there is none."""
     return int(max((each.get("borealis_instance_durable_lsn", 0) for each in seen.gauges.values()), default=0))
 
 

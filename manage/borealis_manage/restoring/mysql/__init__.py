@@ -1,1 +1,1 @@
-"""The restore on MySQL: definitions by SHOW CREATE, and rows by mysqldump."""
+"""Restores MySQL tables and databases. Definitions are copied with SHOW CREATE, and rows with mysqldump."""

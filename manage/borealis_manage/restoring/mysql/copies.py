@@ -1,4 +1,4 @@
-"""Compares the copy of a table with the live table. Text is compared by its bytes, whatever its collation ignores."""
+"""Compares a restored copy of a table with the live table. Text is compared byte by byte, regardless of collation."""
 
 from dataclasses import replace
 from typing import Final

@@ -23,7 +23,10 @@ PUBLISHED: Final = f"{STAGING}published"
 
 
 def find_published(target: ImportSession, staging: str) -> tuple[str, int] | None:
-    """Return the database and row count of a restore that was interrupted after renaming its tables, or None."""
+    """Detect an earlier database restore that was interrupted after it had moved its tables into place.
+
+    Return the name of the restored database and the number of rows copied, or None if there was no such restore.
+    """
     if PUBLISHED not in list_relations(target, staging):
         return None
     [(name, rows)] = target.ask(f"select name, copied from {quote_name(staging, PUBLISHED)}")
@@ -31,7 +34,10 @@ def find_published(target: ImportSession, staging: str) -> tuple[str, int] | Non
 
 
 def publish_database(staged: StagedTables) -> int:
-    """Create the database with its routines and tables, and return the number of rows."""
+    """Load the staging tables, create the destination database with its routines, and move the tables into it.
+
+    Return the number of rows restored.
+    """
     rows = sum(staged.load().values())
     marker = quote_name(staged.staging, LOADED)
     staged.target.run(f"create table {marker} (name varbinary(256) primary key, copied bigint)")

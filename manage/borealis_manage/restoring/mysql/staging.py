@@ -41,7 +41,7 @@ def run_briefly(target: ImportSession, statement: str, show: Callable[[str], Non
 
 
 def drop_staged(target: ImportSession, staging: str, show: Callable[[str], None]) -> None:
-    """Drop the tables with temporary names, and the staging database."""
+    """Drop a restore's staging database, and any tables that it has moved elsewhere under temporary names."""
     if not target.ask(f"select 1 from information_schema.schemata where schema_name = {quote_text(staging)}"):
         return
     pattern = quote_text(f"^{staging}_[0-9]+$")
@@ -85,7 +85,10 @@ class StagedTables:
         return rows
 
     def publish(self, *also: tuple[TablePath, TablePath]) -> None:
-        """Add triggers and foreign keys, then rename all tables into place atomically, with the renames in `also`."""
+        """Add triggers and foreign keys to the restored tables, and rename them to their final names atomically.
+
+        `also` has further (old, new) table names to include in the same RENAME TABLE.
+        """
         hidden = {table: (self.destination, f"{self.staging}_{place}") for place, table in enumerate(self.names)}
         whole: dict[TablePath, TablePath] = {
             (self.database, table): hidden[table] for table, name in self.names.items() if name == table

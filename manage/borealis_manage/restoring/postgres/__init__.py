@@ -1,1 +1,1 @@
-"""The restore on PostgreSQL: definitions by pg_dump, and rows by COPY."""
+"""Restores PostgreSQL tables and databases. Definitions are copied with pg_dump, and rows with COPY."""

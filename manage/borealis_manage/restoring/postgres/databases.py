@@ -178,7 +178,10 @@ class DatabaseRestore:
 def restore_database(
     clone: PastServer, server: Database, home: Session, request: RestoreRequest, show: Callable[[str], None]
 ) -> RestoreResult:
-    """Restore the database of a request. `home` is a session in the cluster's database `postgres`."""
+    """Restore the requested database from the temporary clone into the live cluster.
+
+    `home` is a session in the live cluster's `postgres` database.
+    """
     name = name_destination(request, lambda each: _is_in_use(server, home, each))
     managed = request.managed or {}
     with clone.open_database(request.database) as past:

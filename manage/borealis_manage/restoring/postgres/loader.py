@@ -78,7 +78,7 @@ class ObjectLoader:
                     self.memberships.borrow(role)
 
     def exists(self, entry: DumpedObject) -> bool:
-        """Return whether the cluster has an object of that kind and name."""
+        """Return whether the live cluster already has an object with the same kind and name as the dump entry."""
         self.borrow_owners(entry)
         query = "select * from pg_identify_object_as_address(%s::oid, %s::oid, 0)"
         [address] = self.past.execute(query, (entry.catalog, entry.oid)).fetchall()
@@ -129,7 +129,10 @@ class ObjectLoader:
                     yield entry
 
     def create(self, entry: DumpedObject) -> None:
-        """Create an object under its owner."""
+        """Create a dumped object in the live cluster, and set its owner.
+
+        If the server rejects it, raise OperationFailed for an essential object, and otherwise record a warning.
+        """
         self.show(f"creating {entry.title}")
         if refusal := try_statements(self.target, entry.create, *self._render_ownership(entry)):
             if entry.kind in _ESSENTIAL:

@@ -38,7 +38,10 @@ class RowCopier:
     show: Callable[[str], None]
 
     def copy_table(self, oid: int, into: str, *, generated: bool = False, condition: str = "") -> int:
-        """Copy the rows of a table of the clone, and return their number. `into` is quoted."""
+        """Copy the rows of the table `oid` from the temporary clone into the live cluster, and return their number.
+
+        `into` is the quoted name of the destination table.
+        """
         found = self.past.execute(_TABLE, (generated, oid)).fetchall()
         [(name, is_partitioned, is_forced, estimate, encoding, columns)] = found
         if is_forced:
