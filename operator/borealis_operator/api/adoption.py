@@ -68,13 +68,19 @@ def read_volume_id(cluster: Raw) -> str:
 
 
 def read_wanted_volume(cluster: Raw) -> str:
-    """Return the volume ID that the DBCluster's annotation asks to adopt; empty if unset or already its own."""
+    """Return the ID of the existing volume that a DBCluster's annotation asks to adopt.
+
+    The result is empty if the annotation is unset, or if the DBCluster already has that volume.
+    """
     wanted = str(section(cluster, "metadata", "annotations").get(ANNOTATION_VOLUME_ID, ""))
     return "" if wanted == read_volume_id(cluster) else wanted
 
 
 def read_forgone(annotations: Raw) -> frozenset[str]:
-    """Return the names in the adopt-without annotation: the objects that an adoption should not wait for."""
+    """Return the missing objects, such as PVCs, without which the user allows a volume to be adopted.
+
+    The user lists their names in the DBCluster's adopt-without annotation.
+    """
     return frozenset(filter(None, map(str.strip, str(annotations.get(ANNOTATION_WITHOUT, "")).split(","))))
 
 

@@ -76,10 +76,10 @@ def is_paused(source: Raw) -> bool:
 
 
 def _find_wanted(raw: Raw) -> str:
-    """Return the name of the cluster that a new DBCluster asks to clone; empty once it has its own volume.
+    """Return the name of the cluster that a new DBCluster asks to clone; empty once the clone has had a writer.
 
-    A Snapshot source is ignored here. The result serves to block the source cluster's deletion, which a Snapshot
-    already does by itself.
+    The result is used to block the source cluster's deletion. A restore from a Snapshot is ignored here, because the
+    Snapshot itself blocks that deletion.
     """
     named = str(section(raw, "spec", "source").get("cluster", ""))
     return "" if section(raw, "status").get("epoch") or named == raw["metadata"]["name"] else named

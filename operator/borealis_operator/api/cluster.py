@@ -260,9 +260,10 @@ class Cluster:
 
     @property
     def history_start(self) -> float:
-        """The time before which the LSNs that Backtrack objects have recorded must be disregarded.
+        """The time since which the LSNs recorded in Backtrack objects are valid for this volume.
 
-        After disks are restored from a copy, an LSN that was recorded earlier may refer to different data.
+        This is normally the volume's creation time. If the disks were restored from a copy, it is the DBCluster's
+        creation time, because an LSN that was recorded earlier may refer to different data.
         """
         return self.created if self.adoption and self.adoption.backup_owner else self.volume_created
 

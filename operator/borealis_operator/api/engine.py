@@ -48,7 +48,7 @@ def is_later(version: str, other: str) -> bool:
 
 
 def require_reachable(asked: str, running: str, *, is_new: bool) -> None:
-    """Raise ConfigInvalid unless the version of the spec is the running one, or an upgrade leads to it."""
+    """Raise ConfigInvalid unless the spec's major version (`asked`) is unset, the `running` one, or a later one."""
     if not asked or not running or asked == running or is_later(asked, running):
         return
     if is_new:

@@ -51,7 +51,7 @@ def has_owner(live: Mapping[str, Any]) -> bool:
 def find_foreign_disks(objects: Mapping[tuple[str, str], Mapping[str, Any]], uid: str) -> list[str]:
     """Return the names of PVCs that have this cluster's labels but belong to an earlier cluster of the same name.
 
-    That is assumed of all PVCs in `objects` if the DBCluster `uid` owns none of the PVCs and ConfigMaps.
+    If the DBCluster `uid` owns any PVC or ConfigMap in `objects`, the result is empty. Otherwise it lists all PVCs.
     """
     volume = (live for (kind, _), live in objects.items() if kind in ("PersistentVolumeClaim", "ConfigMap"))
     if any(is_owned(live, uid) for live in volume):

@@ -73,13 +73,14 @@ class Snapshot:
     def backup_owner(self) -> str:
         """The uid that identifies this Snapshot's backup if the cluster ran on restored disks; otherwise empty.
 
-        A DBCluster that adopts restored disks starts a new backup under its own uid (`VolumeConfig.backup_owner`).
+        A backup is normally identified by the volume's ID. A DBCluster that adopts disks restored from copies starts a
+        new backup under the DBCluster's own uid instead (`VolumeConfig.backup_owner`).
         """
         return str(section(self.status, "backup").get("owner") or "")
 
     @property
     def copy_uid(self) -> str:
-        """The uid of a backup that consists of this Snapshot alone; empty if it has none."""
+        """The uid of the separate backup in the object store that holds only this Snapshot; empty if there is none."""
         return str(section(self.status, "backup").get("uid") or "")
 
     @property

@@ -76,7 +76,7 @@ def parse_source(spec: Raw, *, created: float = 0.0) -> Source | None:
 
 
 def choose_source_key(source: Source, *, own: KeyReference | None, theirs: KeyReference | None) -> KeyReference | None:
-    """Return the extra key that a new cluster needs to read its source; None if it needs none.
+    """Return the extra KMS key that a clone or restored cluster needs to read its source; None if it needs none.
 
     `own` is the new cluster's key, and `theirs` is the source's. Raise ConfigInvalid if the new cluster would be an
     unencrypted copy of an encrypted source, or if copy-on-write is requested and the keys differ.

@@ -13,7 +13,10 @@ ANNOTATION_LEFT: Final = f"{GROUP}/left-behind"  # on a Snapshot: take it at the
 
 
 def read_upgrade_state(status: DBClusterStatus, field: str) -> UpgradeState | None:
-    """Return the recorded state of the upgrade or check; None if absent, or if its step is from a later release."""
+    """Return the state of a major upgrade or an upgrade check, from the status field named `field`.
+
+    Return None if the field is absent, or if a later release has recorded a step that this release does not know.
+    """
     state = status.find_upgrade(field)
     return state if state and state.step.is_known else None
 

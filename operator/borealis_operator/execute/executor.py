@@ -227,7 +227,7 @@ class Executor:
         try:
             await self.agents.set_turn(pod.uid, turn)
         except AgentError as error:
-            log.warning("could not send the failover order to pod %s: %s", pod.name, error)
+            log.warning("could not send pod %s its rank among the failover candidates: %s", pod.name, error)
 
     async def _set_topology(self, pod: Pod, topology: Topology) -> None:
         try:
@@ -317,9 +317,14 @@ def log_action(cluster: ClusterReference, action: do.Action) -> None:
                 extra={**extra, "node": action.pod.name},
             )
         case do.Patch(kind="Snapshot"):
-            log.info("Snapshot %s is %s", action.name, action.body["status"].get("status", "kept"), extra=extra)
+            log.info(
+                "updating the status of Snapshot %s (phase: %s)",
+                action.name,
+                action.body["status"].get("status", "unchanged"),
+                extra=extra,
+            )
         case do.MakeCertificates():
-            log.info("issuing certificates for: %s", ", ".join(action.roles), extra=extra)
+            log.info("issuing TLS certificates for these components: %s", ", ".join(action.roles), extra=extra)
         case do.MakeSuccessor():
             log.info("creating a new certificate authority", extra=extra)
         case do.SetSettings():

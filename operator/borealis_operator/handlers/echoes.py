@@ -13,9 +13,10 @@ _SEEN: Final = "seen"  # key in an object's memo
 
 
 def is_echo(event: Mapping[str, Any], memo: MutableMapping[Any, Any], raw: Raw) -> bool:
-    """Return whether only the messages of conditions and waiting operations changed since the object's last event.
+    """Return whether a watch event changes only message texts in the status, and so needs no reconciliation.
 
-    `memo` belongs to the object, and lasts from one of its events to the next.
+    The texts are the messages of conditions and of waiting operations. `memo` is kopf's per-object storage, in which a
+    hash of the object is kept for comparison with the next event.
     """
     metadata = dict(section(raw, "metadata"))
     status = dict(section(raw, "status"))

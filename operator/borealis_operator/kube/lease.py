@@ -44,7 +44,7 @@ class Lease:
                 if await self._try(asyncio.get_running_loop().time()):
                     return
             except KubeDown as error:
-                log.warning("cannot reach the Kubernetes API: %s", error)
+                log.warning("cannot reach the Kubernetes API to acquire the leader Lease, will retry: %s", error)
             await asyncio.sleep(RETRY_S)
 
     async def keep(self) -> None:

@@ -39,7 +39,10 @@ def hasten_task() -> None:
 
 
 class Turns:
-    """Limits concurrent Kubernetes API requests to `limit`, plus as many urgent ones, such as for failovers."""
+    """Limits concurrent Kubernetes API requests to `limit`.
+
+    Urgent requests, such as those of a failover, may use another `limit` slots that are reserved for them.
+    """
 
     def __init__(self, limit: int) -> None:
         self._free = limit  # above 0 only while no request waits

@@ -53,7 +53,10 @@ class Link:
         turns: asyncio.Lock,
         context: ssl.SSLContext,
     ) -> None:
-        """Start the connection task. `turns` is a lock, shared by all links, that paces new connections."""
+        """Start the task that connects to the pod and streams its status.
+
+        `turns` is a lock, shared by the connections to all pods, that keeps them from all connecting at once.
+        """
         self.pod = pod
         self._url = f"https://{join_host_port(pod.address, CONTROL_PORT)}"
         self.context = context  # for new connections; `AgentLinks` replaces it when certificates are renewed

@@ -29,9 +29,11 @@ async def find_needed_snapshots(
     *,
     now: float,
 ) -> frozenset[str]:
-    """Return the names of the Snapshots that are being restored, or that were deleted with their namespace.
+    """Return the names of the Snapshots that the backup must keep even if their Kubernetes objects are deleted.
 
-    Before the backup releases a Snapshot, the clusters of all namespaces are checked, not only `clusters`.
+    A Snapshot is kept while a cluster is restoring it, or if it was deleted together with its namespace. Before a
+    deleted Snapshot may expire from the backup, the DBClusters of all namespaces are checked for such a restore, not
+    only `clusters`.
     """
     if volume and (orphaned := find_orphaned_snapshots(snapshots, volume.config)):
         if await _may_be_terminating(kube, cluster, now=now):

@@ -76,7 +76,10 @@ async def with_origin(kube: Kube, cluster: Cluster, catalogue: Catalogue) -> Clu
 
 
 async def find_source_volume(kube: Kube, cluster: Cluster, own: Volume | None) -> OriginVolume | None:
-    """Return the present configuration of the volume that a clone reads; None if there is none, or it is lost."""
+    """Return the current configuration of the source volume from which a clone reads pages.
+
+    Return None if the cluster reads no other volume, or if the source's ConfigMap is missing or damaged.
+    """
     origin = cluster.spec.origin
     known = own.config.origins if own else ()
     if known:

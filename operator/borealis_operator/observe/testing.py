@@ -315,7 +315,7 @@ class FakeWorld:
 
 
 def _step(world: FakeWorld) -> None:
-    """Let the pod with the highest epoch become the writer, and all others follow it."""
+    """Advance the simulated pods: the one with the highest epoch becomes the writer, and the rest replicate from it."""
     _end_campaigns(world, world._successors)
     _run_gateways(world)
     epoch = max((s.epoch for s in world.statuses.values() if isinstance(s, InstanceStatus)), default=0)
@@ -517,7 +517,11 @@ def _count_pods(kube: FakeKube, pod: Object, node: str) -> int:
 
 
 def _configured(world: FakeWorld, status: InstanceStatus, settings: Settings, started: Settings) -> InstanceStatus:
-    """Return the status of an instance that has `settings` and whose PostgreSQL was started with `started`."""
+    """Return a simulated instance's status after it has received `settings`.
+
+    The status lists the rejected parameters, and the parameters that need a restart because they differ from `started`,
+    the settings with which the server was started.
+    """
     differs = {n for n in world.restart_only if settings.parameters.get(n) != started.parameters.get(n)}
     refused = {n: why for n, why in world.unknown.items() if n in settings.parameters}
     return replace(status, settings=settings.digest, refused=refused, pending_restart=tuple(sorted(differs)))

@@ -162,7 +162,10 @@ class AskResync:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AskDeparture:
-    """Ask the writer to stop for a major upgrade, or to test whether its slots' consumers would catch up first."""
+    """Ask the writer to stop for a major upgrade, or to do a dry run.
+
+    The dry run tests whether the consumers of the writer's logical replication slots would catch up before it stops.
+    """
 
     pod: Pod
     request: DepartureRequest

@@ -24,7 +24,7 @@ def find_older(pods: Iterable[Pod], level: int) -> list[str]:
 
 
 def find_common_level(pods: Iterable[Pod], *, before: int) -> int:
-    """Return the highest feature level that all pods and this operator support.
+    """Return the highest feature level (see `contract.versions`) that all pods and this operator support.
 
     A pod that has never reported is assumed to have the level `before`.
     """

@@ -160,7 +160,7 @@ class Pod:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Volume:
-    """The volume configuration as the API holds it; changed only by compare-and-swap on `resource_version`."""
+    """The volume configuration as stored in its ConfigMap, with the resourceVersion for a compare-and-swap update."""
 
     config: VolumeConfig
     resource_version: str
@@ -335,12 +335,12 @@ class Facts:
 
     @property
     def is_secondary(self) -> bool:
-        """Whether no instance may write: another region is the primary, or is about to be."""
+        """Whether this cluster is a read-only secondary, because another region is the primary or is about to be."""
         return self.volume.config.is_secondary if self.volume else self.cluster.status.is_secondary
 
     @property
     def follows(self) -> bool:
-        """Whether another region is the primary. False while this region is still handing over."""
+        """Whether another region is the primary. False while this region is still handing over the primary role."""
         regions = self.volume.config.regions if self.volume else None
         return regions.mandate.primary != regions.region if regions else self.is_secondary
 
@@ -374,14 +374,14 @@ class Facts:
 
     @property
     def storage_hosts(self) -> tuple[Node, ...]:
-        """Kubernetes nodes that admit a storage pod and its disk, also those that are cordoned or not ready now."""
+        """The Kubernetes nodes that are eligible for a storage pod and its disk, even if cordoned or not ready."""
         disks = self.storage_class
         admitting = self._admitting(self.cluster.spec.storage_placement, self.storage_pods)
         return tuple(node for node in admitting if disks is None or disks.reaches(node.labels))
 
     @property
     def instance_hosts(self) -> tuple[Node, ...]:
-        """Kubernetes nodes that admit an instance or a materializer, also those that are cordoned or not ready now."""
+        """The Kubernetes nodes that are eligible for an instance or materializer pod, even if cordoned or not ready."""
         return self._admitting(self.cluster.spec.instance_placement, self.instance_pods)
 
     def _admitting(self, placement: Placement, pods: tuple[Pod, ...]) -> tuple[Node, ...]:

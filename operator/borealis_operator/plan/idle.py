@@ -26,9 +26,10 @@ def end_pods(pods: Iterable[Pod]) -> Iterator[Delete]:
 
 
 def replace_conditions(facts: Facts, status: Raw, fresh: Sequence[Condition], kept: Collection[str]) -> dict[str, Any]:
-    """Return `status` with the `fresh` conditions, plus its existing conditions whose type is in `kept`.
+    """Return the `status` of a paused, stopped or deleted cluster, with its conditions replaced by `fresh`.
 
-    The other conditions depend on pods that are gone, and must not stay True on stale information.
+    Existing conditions remain only if their type is in `kept`. The rest depend on pods that are gone, and must not stay
+    True on stale information.
     """
     cluster = facts.cluster
     stamped = stamp_conditions(
@@ -45,7 +46,10 @@ def list_refusals(facts: Facts) -> list[Raw]:
 
 
 def render_ended_nodes(a: StorageAssessment, status: Raw) -> dict[str, Any]:
-    """Return the status lists of storage nodes while they are stopped. Only a lost disk gets a message."""
+    """Return `status.members` and `status.storageNodes` with every storage node marked as stopped.
+
+    A storage node's entry has a message only if its disk is lost.
+    """
     nodes = (*a.members, *a.page_nodes)
     lost = {each.member.name: each.problem for each in nodes if each.fate is Fate.LOST}
     return {

@@ -75,7 +75,11 @@ def is_upgrade_the_remedy(facts: Facts) -> bool:
 
 
 def choose_writer_level(facts: Facts) -> Level:
-    """Return the level that a writer needs for a major upgrade. Earlier ones cannot drain Debezium or a binlog."""
+    """Return the minimum feature level (see `contract.versions`) of the writer's agent for a major upgrade.
+
+    MySQL, and PostgreSQL with logical replication slots, need a higher level. Older agents cannot ensure that binlog
+    clients, or slot consumers such as Debezium, have received all changes before the writer stops.
+    """
     if facts.cluster.spec.engine is MYSQL:
         return Level.SAFEGUARDS
     writer = facts.writer.instance_status if facts.writer else None

@@ -43,7 +43,8 @@ class PodProblem:
 def pods_condition(facts: Facts) -> Condition:
     """Return the PodsRunning condition: whether all pods are running, and if not, why.
 
-    A problem that was reported before stays reported while any pod is too young to tell, or has not become ready again.
+    A previously reported problem is kept while it may recur: while some pod has only just been created, or has not
+    become ready again.
     """
     pods = [p for (kind, _), p in facts.objects.items() if kind == "Pod" and not p["metadata"].get("deletionTimestamp")]
     problems = [found for p in pods if (found := find_pod_problem(p, facts))]

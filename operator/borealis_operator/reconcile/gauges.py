@@ -82,7 +82,7 @@ class _Seen:
 
     @property
     def stopped(self) -> bool:
-        """Whether the instances are not meant to run."""
+        """Whether the cluster is stopped or paused, so that no database server is expected to run."""
         return self.conditions.get("Ready", ("", False))[0] in ("Stopped", "Paused")
 
     @property

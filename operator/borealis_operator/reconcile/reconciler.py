@@ -252,7 +252,8 @@ class Reconciler:
     async def _move_writer(self, a: Assessment) -> bool:
         """Run a switchover, or the failover of a writer that has just stopped, if one is due.
 
-        Return True if that has used up the reconcile pass, which must then do nothing else.
+        Return True if either was attempted, in which case the reconcile pass must do nothing else. If a major upgrade
+        is ready for its cut-over, ask the writer to stop instead, and return False.
         """
         cluster = a.facts.cluster
         switchover = a.instances.switchover

@@ -101,7 +101,10 @@ class Remover:
         return read_snapshots(await self.kube.list("Snapshot", key.namespace), key.name, read_volume_id(live))
 
     async def _read(self, key: ClusterKey) -> tuple[Object, Objects] | None:
-        """Return the DBCluster and the objects that it owns; None if it is gone, or nothing may be deleted."""
+        """Return a DBCluster that is being deleted, and the objects that it owns.
+
+        Return None if it no longer exists, or if its objects must be kept, as after `kubectl delete --cascade=orphan`.
+        """
         try:
             live = await self.kube.get("DBCluster", key.namespace, key.name)
         except NotFound:

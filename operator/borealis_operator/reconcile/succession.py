@@ -27,7 +27,7 @@ Execute: TypeAlias = Callable[[Sequence[Action]], Awaitable[object]]
 
 
 async def replace_stopped_writer(a: Assessment, agents: Agents, execute: Execute) -> bool:
-    """Begin the failover of a writer whose server has just ended. Return False if there is no such failover."""
+    """Begin a failover if the writer's database server has just stopped, and return whether one was begun."""
     facts = a.facts
     succession = a.instances.succession
     old = next((p for p in facts.instance_pods if p.name == facts.cluster.status.writer), None)

@@ -1,6 +1,6 @@
-"""Add to an instance pod what its clients need: the engine's parameters, and the certificate that the server shows.
+"""Add the server parameters, and the TLS certificate for SQL clients, to the manifest of an instance pod.
 
-The agent takes later parameters from the operator, and a renewed certificate from the mounted Secret.
+A running agent gets changed parameters from the operator, and a renewed certificate from the mounted Secret.
 """
 
 from typing import Final

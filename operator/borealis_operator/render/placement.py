@@ -59,7 +59,7 @@ def place_pod(pod: Object, placement: Placement, position: PodPosition, *, sprea
 
 
 def read_shunned_hosts(manifest: Manifest) -> set[str]:
-    """Return the host names that a rendered pod must or should keep off; none for any other object."""
+    """Return the host names that a Pod manifest's scheduling rules forbid or avoid; empty for other kinds of object."""
     spec = section(manifest, "spec")
     terms = (*section(spec, "affinity", "podAntiAffinity").get(REQUIRED, ()), *spec.get(SPREAD, ()))
     expressions = (each for term in terms for each in section(term, "labelSelector").get("matchExpressions", ()))

@@ -302,7 +302,7 @@ def _common_env(cluster: Cluster, zone: str, config: VolumeConfig) -> dict[str, 
 
 
 def render_container(cluster: Cluster, name: str, command: str, env: Mapping[str, str]) -> Object:
-    """Return a restricted container of the engine image, with its probes and its control port."""
+    """Return an unprivileged container that runs `command` from the engine image, with its probes and ports."""
     readiness_s = 2 if name in (STORAGE, MATERIALIZER) else 1  # the others serve clients once they are seen
     variables: list[Object] = [{"name": key, "value": value} for key, value in env.items()]
     for key, path in (

@@ -72,7 +72,7 @@ class Placement:
         return {name: value for name, value in fields.items() if value}
 
     def admits(self, labels: Mapping[str, str], taints: Iterable[Raw], *, name: str = "") -> bool:
-        """Return whether the scheduler may put such a pod on a node with these labels and taints.
+        """Return whether these scheduling settings allow a pod on a Kubernetes node with `labels` and `taints`.
 
         `name` is the node's name, for `matchFields`. It defaults to the node's hostname label.
         """

@@ -35,7 +35,10 @@ class Authorities:
 
 
 def read_authorities(live: Manifest, now: float) -> Authorities:
-    """Return the authorities of a live Secret, without those that are unreadable, expired, or of another key type."""
+    """Parse the certificate authorities in a CA Secret, skipping those that are malformed or expired.
+
+    The current and the next CA are also skipped unless they have an elliptic-curve key.
+    """
 
     def read_valid(certificate: str, key: str) -> Pair | None:
         pair = read_pair(read_secret(live, certificate), read_secret(live, key))

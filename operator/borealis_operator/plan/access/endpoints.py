@@ -38,11 +38,11 @@ def heard_epoch(pods: Sequence[Pod]) -> int:
 
 
 def decide_writer_endpoint(live: Endpoint | None, writer: Pod | None, pods: Sequence[Pod]) -> Endpoint:
-    """Return the writer endpoint.
+    """Decide the pod address to which the writer's Service points.
 
-    A writer that does not answer this operator may still serve its clients. So its address stays until a higher epoch
-    appears, or until its pod is known to be gone or in another role. It also stays while it holds new connections for
-    its successor, because a Service without an address refuses them.
+    A writer that the operator cannot reach may still serve its clients. Its address therefore stays until a writer with
+    a higher epoch appears, or until its pod is known to be gone or in another role. The address also stays while the
+    old writer holds new connections for its successor, because a Service without an address refuses connections.
     """
     before = live or Endpoint(addresses=(), epoch=0)
     status = writer.instance_status if writer else None
@@ -122,10 +122,11 @@ def endpoint_steps(facts: Facts, *, leaving: Collection[str]) -> Iterator[Action
 
 
 def _write_slice(facts: Facts, name: str, wanted: Endpoint, *, like: Sequence[str] = ()) -> Iterator[Action]:
-    """Create or update an EndpointSlice. A new slice gets the address family of `wanted`, or else of `like`.
+    """Create or update the EndpointSlice of Service `name`, so that it lists the addresses in `wanted`.
 
-    A slice is created only if the cluster owns the Service, since it would add the database to any Service of that
-    name.
+    A new slice gets the IP family of those addresses or, if there are none, of the addresses in `like`. A slice is
+    created only if the cluster owns the Service. Otherwise it would route an unrelated Service of the same name to the
+    database.
     """
     live = facts.live("EndpointSlice", name)
     pod_ip = next(iter((*wanted.addresses, *like)), "")

@@ -45,9 +45,10 @@ def find_lagging(facts: Facts) -> tuple[LaggingReader, ...]:
 
 
 def _judge_lag(pod: Pod, before: LaggingReader | None, bound: float, now: float) -> LaggingReader | None:
-    """Return the reader's updated exclusion record, or None if it is not excluded.
+    """Decide whether a reader is excluded from the reader endpoint because its lag has exceeded `bound` seconds.
 
-    An unknown lag neither excludes nor readmits it.
+    Return the record of the exclusion, updated from `before`, or None if the reader is not excluded. An unknown lag
+    neither excludes nor readmits a reader.
     """
     lag = pod.instance_status.lag_seconds if pod.instance_status and pod.serves(Role.READER) else None
     if before is None:

@@ -47,16 +47,20 @@ def _keep_master_secret(a: AccessAssessment) -> Iterator[Action]:
 
 
 def further_service_steps(a: AccessAssessment) -> Iterator[Action]:
-    """Maintain the Services of custom endpoints and instances.
+    """Maintain the Services of custom endpoints and of individual instances.
 
-    They come last, so that their errors do not hide more important ones.
+    These Services are written last. A reconcile pass reports only its first rejected write, so an error here would
+    otherwise hide a more important one.
     """
     yield from custom_endpoint_steps(a.facts)
     yield from instance_endpoint_steps(a.facts, a.named)
 
 
 def database_steps(a: AccessAssessment) -> Iterator[Action]:
-    """Send the database specification to the writer to apply, or to a secondary's reader to check the password."""
+    """Send the desired roles, databases, extensions and master password to the writer, which applies them.
+
+    A secondary region has no writer. There they go to a reader, which only checks the password.
+    """
     status = a.recipient.instance_status if a.recipient else None
     if a.recipient and a.database and not a.delivered and not (status and status.held):
         yield SetDatabase(pod=a.recipient, database=a.database)

@@ -191,7 +191,11 @@ def _without_nulls(status: Object) -> Object:
 
 
 def _require_fit(cluster: Cluster, config: VolumeConfig, record: Record) -> None:
-    """Raise AdoptionPending unless the spec matches the stored data. Parsing has checked the engine and version."""
+    """Raise AdoptionPending unless a DBCluster's spec matches the existing volume that it asks to adopt.
+
+    The master user, image variant, KMS key and region are compared. The SQL engine and its version were checked when
+    the spec was parsed.
+    """
     spec = cluster.spec
     has = {**record.spec, "kmsKeyId": config.kms_key_id}
     asks = {**describe_spec(spec), "kmsKeyId": spec.kms_key.id if spec.kms_key else ""}

@@ -59,7 +59,10 @@ def record_steps(facts: Facts) -> Iterator[Action]:
 
 
 def describe_spec(spec: ClusterSpec) -> dict[str, str]:
-    """Return the spec fields that must match the stored data and are not in the volume configuration."""
+    """Return the master user name and the image variant, which a DBCluster that adopts this volume must also have.
+
+    The volume configuration does not contain these two spec fields, so they are recorded separately.
+    """
     return {"masterUsername": spec.master_username, "imageVariant": spec.image_variant}
 
 
@@ -83,5 +86,8 @@ def _make_record(facts: Facts) -> Record:
 
 
 def _shorten(snapshot: Snapshot) -> Object:
-    """Return a Snapshot's status without derivable conditions, so that about 1,500 fit in a ConfigMap."""
+    """Return a Snapshot's status with only its `Stored` condition, for the volume's adoption record.
+
+    The other conditions can be recomputed. Without them, about 1,500 statuses fit in the record's ConfigMap.
+    """
     return {**snapshot.status, "conditions": [c for c in snapshot.status.get("conditions", ()) if c["type"] == STORED]}

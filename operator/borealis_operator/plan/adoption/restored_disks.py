@@ -120,9 +120,10 @@ def _end_comparison(
 
 
 def _write_config(facts: Facts, volume: Volume, adoption: Adoption) -> Replace:
-    """Write the volume configuration with a revision above all known ones.
+    """Return the update of the volume's ConfigMap after its disks were restored from copies.
 
-    The restored disks may hold a different configuration under the ConfigMap's current revision.
+    The new revision number is higher than any that a pod reports, because a restored disk may hold a different
+    configuration under the ConfigMap's current revision number.
     """
     revision = max((volume.config.revision, *(each for _, each in known_versions(facts.pods).values()))) + 1
     loans = tuple(sorted({*volume.config.loans, *snapshot_loans(facts, volume.config)}))

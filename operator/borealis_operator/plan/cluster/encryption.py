@@ -55,7 +55,8 @@ def encryption_conditions(facts: Facts) -> Iterator[Condition]:
 def is_locked_out(facts: Facts, *, already: bool) -> bool:
     """Return whether the cluster has no writer because the KMS key is unavailable.
 
-    `already` is True if that was the case before the agents restarted.
+    `already` is True if the key was found unavailable earlier. The result then stays True until an agent has used the
+    key, even if the agents have restarted and report no error yet.
     """
     keys = _list_last_statuses(facts).values()
     if any(key.state is KeyState.REFUSED for key in keys):
@@ -71,9 +72,9 @@ def _list_agent_pods(facts: Facts) -> list[Pod]:
 def _list_last_statuses(facts: Facts) -> dict[str, KeyStatus]:
     """Return the KMS key status that each agent last reported, by pod name.
 
-    Unreachable agents are included, because an agent restarts when the KMS refuses its key. A restarted agent begins
-    with the key ring from its pod's creation, whose key version may be retired. Its errors are therefore ignored until
-    it has received the current configuration.
+    Unreachable agents are included, because an agent restarts when the KMS refuses its key. A restarted agent first
+    tries the encrypted data keys that its pod was created with, which may need a KMS key version that has since been
+    retired. Its errors are therefore ignored until it has received the current volume configuration.
     """
     revision = facts.volume.config.revision if facts.volume else 0
     return {
@@ -120,7 +121,10 @@ def _key_condition(facts: Facts, config: VolumeConfig) -> Condition:
 
 
 def _available_condition(facts: Facts, config: VolumeConfig, ring: WrappedRing) -> Condition:
-    """Return KeyAvailable=True, with a reason that shows whether an earlier key version is still needed."""
+    """Return the condition KeyAvailable=True for the cluster's KMS key.
+
+    After a key rotation, its reason shows whether a pod or the backup may still need an earlier version of the key.
+    """
     if any(key.offer for key in list_key_statuses(facts.pods).values()):
         message = f"the key has a new version, which not all pods have yet: keep version {ring.version}"
         return condition(KEY_AVAILABLE, True, "Rotating", message)

@@ -60,7 +60,10 @@ def last_failover_steps(a: Assessment) -> Iterator[Patch]:
 
 
 def _render_vacancy(facts: Facts, last: FailoverState, succession: Promote | Hold) -> dict[str, Any]:
-    """Return the changes to `status.lastFailover` while there is no writer: the loss itself, or a new candidate."""
+    """Return the changes to `status.lastFailover` while the cluster has no writer.
+
+    They record the loss of the writer when a failover begins, and each new candidate for promotion.
+    """
     if isinstance(succession, Hold) and not succession.lost:
         return {}
     begun = last.status == IN_PROGRESS

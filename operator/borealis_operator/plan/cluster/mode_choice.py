@@ -68,7 +68,10 @@ def _decide_steady_mode(a: Assessment, *, has_unsaved_commits: bool) -> Steady |
 
 
 def _decide_shutdown(facts: Facts, operation: OperationRequest) -> ShuttingDown:
-    """Return the mode for a stop or deletion. Its first pass only writes the status, before any pod is deleted."""
+    """Return the mode of a reconcile pass that stops or deletes the cluster, with the kinds of pods to keep running.
+
+    The first pass of a stop or deletion only writes the status, and deletes no pod.
+    """
     if not operation.step:
         return ShuttingDown(operation=operation, provides=Need.NO_PAUSE)
     needed = list_needed_components(facts, operation)

@@ -60,7 +60,10 @@ class Serving(SteadyMode):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ComparingDisks(SteadyMode):
-    """Only storage nodes run, until it is known which of the restored disks may elect a writer."""
+    """The mode of a cluster whose disks were restored from copies, while the operator compares their logs.
+
+    Only storage nodes run, until it is known which of them have the newest data and may vote for the first writer.
+    """
 
     provides: Need = Need.NO_PAUSE | Need.STORAGE
 
@@ -84,7 +87,10 @@ Steady: TypeAlias = Serving | ComparingDisks | Paused | ShuttingDown
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Transition:
-    """A reconcile pass that makes one change and nothing else, because the change outdates what it has observed."""
+    """The mode of a reconcile pass that executes only `writes`, such as recording a new major version.
+
+    These writes make the observed cluster state obsolete, so all other work is left to the next pass.
+    """
 
     writes: tuple[Action, ...]
     # Used if the writes are rejected, so that they cannot block a failover
@@ -96,7 +102,7 @@ class Adopting(Transition):
 
 
 class ChangingVersion(Transition):
-    """The volume's major version has changed, so the status is updated and the pods are replaced."""
+    """The mode of a reconcile pass that only records a new major version, or deletes pods of another version."""
 
 
 Mode: TypeAlias = Deferred | Adopting | ChangingVersion | Steady

@@ -83,7 +83,7 @@ def plan_removal(objects: Mapping[tuple[str, str], Manifest], instances: Sequenc
 def removal_condition(
     objects: Mapping[tuple[str, str], Manifest], *, ready_nodes: Collection[str], now: float
 ) -> Condition | None:
-    """Return condition `Reconciled` with what the removal waits for; None while nothing takes longer than usual."""
+    """Return Reconciled=False if a pod or PVC of a deleted cluster takes unusually long to disappear; else None."""
     late = sorted(_late_pods(objects, ready_nodes, now)) or sorted(_late_claims(objects, now))
     if not late:
         return None
@@ -95,7 +95,7 @@ def removal_condition(
 def report_removal(
     live: Manifest, objects: Mapping[tuple[str, str], Manifest], *, ready_nodes: Collection[str], now: float
 ) -> Iterator[Action]:
-    """Report what the removal has been waiting for, in a condition of the live DBCluster and in one event."""
+    """Report a pod or PVC that delays a cluster's deletion, in a condition of the DBCluster and in one Event."""
     late = removal_condition(objects, ready_nodes=ready_nodes, now=now)
     before = section(live, "status").get("conditions") or []
     if late is None or any({k: c.get(k) for k in late} == late for c in before):

@@ -302,11 +302,12 @@ def status_steps(facts: Facts, status: Mapping[str, Any], *, refresh: bool) -> I
 def status_patch(
     before: Mapping[str, Any], after: Mapping[str, Any], *, now: float, refresh: bool = True
 ) -> Mapping[str, Any]:
-    """Return the merge patch for the status. Changes of only LSNs, times and sizes are written once a minute.
+    """Return the merge patch that changes the DBCluster's status from `before` to `after`; empty if no write is due.
 
-    Without `refresh`, such changes alone are never written. Each write causes a watch event, and those events would
-    pile up while the cluster's deletion is waiting. A newly introduced field that the live status lacks is throttled
-    the same way, since an older CRD may drop it on every write.
+    If only LSNs, times and sizes have changed, the status is written at most once a minute, or never if `refresh` is
+    False. Each write causes a watch event, and those events would pile up while the cluster's deletion is waiting. A
+    newly introduced field that `before` lacks is throttled in the same way, because an older CRD may drop it on every
+    write.
     """
     moving = [key for key in ("durableLsn", "volume", "backup", "replication", EARLIEST, LATEST) if key in before]
     moving += [key for key in RECENT_FIELDS if key not in before]

@@ -1,4 +1,8 @@
-"""Define a step of a pass: its planner, its prerequisites, and when it wakes a paused cluster (decision 125)."""
+"""Define one step of a reconcile pass (decision 125).
+
+A step has a function that plans its actions, the kinds of pods that it needs, and a rule for when its pending work
+resumes a paused serverless cluster.
+"""
 
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass

@@ -5,8 +5,9 @@ and certificates before pods, and a sealed configuration before instances. If a 
 pass continues from there.
 
 Invariant: a step runs in every mode that provides its prerequisites, and any step with pending work resumes a paused
-cluster. A new step therefore needs no entry anywhere else. It needs a `due` function only if its plan misrepresents its
-work: empty without a writer although there is work, or non-empty during a pause although there is none.
+cluster. A new step therefore needs no entry anywhere else. By default, a step has pending work if it plans any action.
+It needs a `due` function only if that test is wrong: if it has work but can plan nothing without a writer, or if it
+plans actions that should not resume a paused cluster.
 """
 
 from collections.abc import Iterator
@@ -66,7 +67,12 @@ from borealis_operator.plan.storage.steps import storage_steps
 
 
 def _enter_mode(p: Pass) -> Iterator[Action]:
-    """Send the instances the commands to serve, pause or shut down, and delete non-storage pods no longer needed."""
+    """Plan the first actions of a pass, depending on whether the cluster is serving, paused or shutting down.
+
+    A stopped cluster that is to serve again is marked as starting. In a pause or a shutdown, instances are forbidden to
+    start elections, and in a pause they are asked to pause or resume. Pods that the mode does not need are deleted,
+    except storage pods.
+    """
     match p.mode:
         case Serving() | ComparingDisks():
             yield from start_steps(p.facts)

@@ -44,7 +44,10 @@ class InstancesAssessment:
 
     @property
     def restarts(self) -> Rollout:
-        """The rolling restart in effect: for spec changes if any are pending, otherwise to free storage space."""
+        """The rolling restart to carry out: the one for spec changes if any are pending, otherwise the renewal.
+
+        A renewal restarts instances to free the spilled pages and old page images that they keep on the storage nodes.
+        """
         return _choose_restarts(self.rollout, self.renewal)
 
     @property

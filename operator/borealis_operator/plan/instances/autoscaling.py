@@ -72,7 +72,7 @@ def _judge_autoscaler(name: str, live: Manifest | None, scaling: Autoscaling) ->
 
 
 def _describe_problem(found: Mapping[str, Any]) -> tuple[str, str]:
-    """Return reason and message of the autoscaler's own condition, with a remedy if one is known."""
+    """Return the reason and message of a HorizontalPodAutoscaler's condition, with a remedy added if one is known."""
     reason = str(found.get("reason") or "Unknown")
     message = str(found.get("message") or "no details")
     remedy = REMEDIES.get(reason, "")

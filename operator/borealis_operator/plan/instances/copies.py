@@ -57,10 +57,11 @@ def _advise(facts: Facts) -> str:
 
 
 def _recall_stop(facts: Facts) -> Condition | None:
-    """Return the ReplayRunning condition if the replicas' current statuses cannot decide it; otherwise None.
+    """Return the ReplayRunning condition after an earlier replay failure, or if no replica has reported.
 
-    It is False if replay had stopped and no replica has caught up since, because replacement pods will probably stop at
-    the same record. It is Unknown if no replica has reported.
+    The condition is False if replay had stopped and no replica has caught up since, because replacement pods will
+    probably stop at the same record. It is Unknown if no replica has reported. In all other cases the result is None,
+    and the caller uses the replicas' current statuses.
     """
     if facts.has_stopped_replay and not any(each.replay_error for each in facts.replicas.values()):
         message = "replay had stopped, and no reader or materializer has caught up since"

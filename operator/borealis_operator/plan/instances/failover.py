@@ -106,9 +106,9 @@ def _explain_unfit_wait(facts: Facts, successor: Pod, instances: Collection[str]
 def _explain_region_wait(facts: Facts, successor: Pod) -> str:
     """Return why a promotion must wait because another region may be the primary now; empty if it can proceed.
 
-    After an outage of this region, the gateway must first ask its peers whether one has taken over. That check is
-    skipped if an instance is still permitted to start elections. It got that permission while a writer was serving, and
-    has run ever since, so the region was not down.
+    After an outage of this region, the gateway must first ask the other regions whether one has become the primary.
+    That check is skipped if some instance still has the operator's permission to start a failover election. The
+    permission is granted only while a writer serves, so that instance has run ever since, and the region was not down.
     """
     if facts.volume is None or (known := facts.volume.config.regions) is None or not known.peers:
         return ""
@@ -162,7 +162,10 @@ def decide_promotion(
 
 
 def _switches(pod: Pod) -> bool:
-    """Return whether the pod has stopped as the writer to backtrack. Another election would restart the backtrack."""
+    """Return whether the pod is a writer that has stopped its server in order to carry out a backtrack.
+
+    No other pod should be promoted meanwhile, because the backtrack would have to start again.
+    """
     backtrack = pod.instance_status.backtrack if pod.instance_status else None
     return backtrack is not None and backtrack.stage is BacktrackStage.SWITCHING
 

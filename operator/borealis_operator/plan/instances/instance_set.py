@@ -53,7 +53,7 @@ def count_added(instances: Sequence[Instance]) -> int:
 
 
 def leaving_pods(facts: Facts, planned: InstanceSet) -> frozenset[str]:
-    """Return the names of the pods whose DBInstance is gone or going: no new connection should reach them."""
+    """Return the names of the pods whose DBInstance is deleted or about to be. They must get no new connections."""
     if not facts.sealed:
         return frozenset()
     staying = {i.name for i in facts.instances if not i.deleting} - {i.name for i in planned.delete}

@@ -101,9 +101,9 @@ def _explain_replacement(a: InstancesAssessment, pod: Pod, *, final: bool) -> st
 
 
 def defer_image(a: InstancesAssessment, pod: Pod, request: PodRequest) -> PodRequest:
-    """Return `request` with the pod's current container image, if its image upgrade must still wait.
+    """Return the pod settings `request` with the pod's current container image, if a newer image must still wait.
 
-    The upgrade waits for the maintenance window, and for the storage nodes to be upgraded first.
+    A new image waits for the maintenance window, and for the storage nodes to be upgraded first.
     """
     facts = a.facts
     behind = describe_lag(a.storage)

@@ -67,7 +67,11 @@ def _choose_failed_writer(facts: Facts, readers: Sequence[Pod]) -> NextAttempt |
 
 
 def _choose_other(facts: Facts, failing: FailingWriters, others: Sequence[Pod], *, age: float) -> NextAttempt:
-    """Choose a different reader to promote, which shows whether the failure is specific to one instance."""
+    """Choose another reader to promote after an instance has failed as the writer, or wait for the former writer.
+
+    Trying another reader shows whether the failure is specific to one instance. A reader that has been the writer, or
+    has failed as one, is preferred, because its sessions were already terminated.
+    """
     former = facts.cluster.status.last_failover.old_writer
     used = {former, *(pod.name for pod, _ in list_failures(facts))}
     if again := next((pod for pod in others if pod.name in used), None):

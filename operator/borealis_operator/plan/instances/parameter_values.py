@@ -61,7 +61,7 @@ def choose_values(facts: Facts) -> ParameterValues:
 
 
 def _is_unreadable(facts: Facts, name: str) -> bool:
-    """Return whether `api.forgiving` dropped this parameter from the spec as invalid."""
+    """Return whether the server parameter `name`, or all of `spec.parameters`, is ignored because it is invalid."""
     return not {"spec.parameters", f"spec.parameters.{name}"}.isdisjoint(facts.cluster.wrong_fields)
 
 

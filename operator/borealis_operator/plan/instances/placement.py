@@ -20,11 +20,11 @@ def choose_instance_zone(
     writer_zone: str,
     full: Collection[str] = (),
 ) -> str:
-    """Choose the zone of a new instance pod: the one with fewest instances, then by name; the writer's zone last.
+    """Choose the zone of a new instance pod: the volume's zone that has the fewest instances.
 
-    `taken` has the zone of each existing instance pod. The volume's zones that have a schedulable node are preferred.
-    Next come the zones in `full`, where scheduling has recently failed or which seem to be down. Zones without a
-    schedulable node come last.
+    `taken` has the zone of each existing instance pod. In a tie, the writer's zone is avoided, and then the name
+    decides. Zones in `full`, where scheduling has recently failed or which seem to be down, are chosen only if no other
+    zone has a schedulable node. Zones without a schedulable node come last.
     """
     usable = set(real_zones(nodes)) | set(STAND_INS)
     count = Counter(taken)
@@ -41,9 +41,10 @@ def find_silent_zones(storage_pods: Sequence[Pod]) -> set[str]:
 
 
 def divide_hosts(facts: Facts, silent: Collection[str]) -> tuple[tuple[Node, ...], frozenset[str]]:
-    """Return the nodes eligible for the replacement of an unreachable pod, and the host names that it must avoid.
+    """Return the Kubernetes nodes on which a new instance pod may run, and the host names that it must avoid.
 
-    It avoids the `silent` nodes only if another node can take it. Otherwise it would remain Pending.
+    `silent` names the nodes on which pods have become unreachable. They are avoided only if some other node is ready
+    and schedulable, because the new pod would otherwise remain Pending.
     """
     others = tuple(node for node in facts.instance_hosts if node.name not in silent)
     if not any(node.ready and node.schedulable for node in others):
@@ -64,7 +65,7 @@ class Ground:
 
     @classmethod
     def survey(cls, facts: Facts, config: VolumeConfig, plan: PodReplacement, lost: Collection[str]) -> "Ground":
-        """Find where new pods may go; `lost` are names of pods that this pass deletes."""
+        """Find the zones and Kubernetes nodes for new instance pods. `lost` names the pods that this pass deletes."""
         nodes, avoid = divide_hosts(facts, plan.avoid)
         return cls(
             zones=tuple(m.zone for m in config.members),
@@ -76,7 +77,7 @@ class Ground:
         )
 
     def take_zone(self) -> str:
-        """Choose the zone of one more pod and count the pod as placed."""
+        """Choose the zone of a new instance pod, and remember the choice so that further pods are spread evenly."""
         zone = choose_instance_zone(self.zones, self.nodes, self.placed, writer_zone=self.writer_zone, full=self.full)
         self.placed.append(zone)
         return zone

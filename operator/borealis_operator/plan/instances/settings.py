@@ -54,9 +54,10 @@ def render_settings(
 
 
 def choose_size(facts: Facts) -> ClassSize | None:
-    """Return the instance size from which parameter defaults are derived.
+    """Return the CPU count and memory from which the defaults of server parameters are derived.
 
-    Return None if there is no memory limit, or if the volume predates size-based defaults.
+    Return None if the instances have no memory limit, or if the volume was created by a release whose defaults did not
+    depend on the instance size.
     """
     spec = facts.cluster.spec
     asked = facts.classes.get(spec.instance_class, spec.resources)
@@ -186,7 +187,7 @@ def _refused(facts: Facts, wanted: Settings) -> dict[str, str]:
 
 
 def _list_held(facts: Facts) -> list[str]:
-    """Return the parameters, such as `max_connections`, that readers still run with above the requested value.
+    """Return the parameters, such as `max_connections`, whose value on a reader is still higher than requested.
 
     A standby's value must not be lower than the writer's. The result is empty in a secondary region, whose readers
     permanently use the primary region's values.

@@ -150,9 +150,10 @@ def _make_pod(a: InstancesAssessment, config: VolumeConfig, entitlement: Entitle
 
 
 def _label_roles(facts: Facts) -> Iterator[Action]:
-    """Correct role labels that differ from the roles that the agents report.
+    """Update each instance pod's role label (writer or reader) to match the role that its agent reports.
 
-    The cluster autoscaler may evict a reader to save a node, but not the writer, unless the user's annotation says so.
+    The pod is also annotated so that Kubernetes' cluster autoscaler may evict a reader, but not the writer. That
+    annotation is left alone if the user sets it in the spec.
     """
     decided = ANNOTATION_EVICTABLE in facts.cluster.spec.instance_placement.annotations
     for pod in facts.instance_pods:

@@ -146,7 +146,11 @@ def _find_trigger(
 
 
 def _check_request(facts: Facts, epoch: int) -> Postponement | None:
-    """Report a `spec.failover` request for a future epoch, which would otherwise trigger unexpectedly later."""
+    """Reject a switchover request (`spec.failover`) whose epoch is higher than the current writer's; else return None.
+
+    The mistake is reported because the request would otherwise cause an unexpected switchover once a later writer has
+    that epoch.
+    """
     request = facts.cluster.spec.failover
     if request is None or request.epoch <= epoch:
         return None

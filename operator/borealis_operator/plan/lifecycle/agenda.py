@@ -49,7 +49,7 @@ class OperationRequest:
     removes: Removed | None = None  # in its next step, which waits while that holds the only copy of a commit
 
     def holds_up(self, kind: Operation) -> bool:
-        """Return whether this operation, once admitted, blocks an operation of `kind`."""
+        """Return whether this operation, once it is allowed to run, blocks another operation of type `kind`."""
         verdict = TABLE[self.kind][kind]
         return verdict is Verdict.QUEUE or (verdict in (Verdict.WAIT, Verdict.REFUSE) and not self.blocker)
 
@@ -87,7 +87,7 @@ class Agenda:
         return Wait(WaitReason.OPERATION_IN_PROGRESS, f"it waits for {holders[0].title}") if holders else None
 
     def find_only_copy(self, kind: Operation) -> Wait | None:
-        """Return why the next step of a requested operation would remove the only copy of a commit; else None."""
+        """Return the wait reason if operation `kind` waits so as not to lose the only copy of a commit; else None."""
         waits = (each.blocker or each.awaits for each in self.requests if each.kind is kind)
         return next((wait for wait in waits if wait and wait.reason is WaitReason.ONLY_COPY), None)
 

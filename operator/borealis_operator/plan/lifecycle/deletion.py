@@ -58,7 +58,10 @@ def lacks_final_backup(live: Raw) -> bool:
 
 
 def lacks_replication(live: Raw) -> bool:
-    """Whether other regions may still need the gateway of a deleted DBCluster."""
+    """Whether a DBCluster's deletion must wait for its gateway's last exchange with the other regions.
+
+    The gateway replicates the last commits, and announces the deletion.
+    """
     status = read_status(live)
     can_announce = status.regions.role != RegionRole.PRIMARY and _holds(status, "Reconciled")
     if not status.epoch and not can_announce:  # it has no commit, and may never get a working gateway
@@ -69,7 +72,7 @@ def lacks_replication(live: Raw) -> bool:
 
 
 def awaits_last_commits(live: Raw) -> bool:
-    """Whether the deletion of a DBCluster has to wait for its backup, or for another region."""
+    """Whether a DBCluster's deletion must wait for its final backup, or for replication with another region."""
     lacks = lacks_final_backup(live) or lacks_replication(live)
     return lacks and section(live, "metadata", "annotations").get(SKIP_BACKUP) != "true"
 
@@ -159,7 +162,7 @@ def warn_of_incomplete_backup(live: Raw) -> Iterator[Announce]:
 
 
 def _holds(status: DBClusterStatus, *kinds: str) -> bool:
-    """Whether one of these conditions is True."""
+    """Whether any status condition whose type is in `kinds` is True."""
     return any(status.condition(kind).is_true for kind in kinds)
 
 

@@ -20,7 +20,11 @@ class FailingWriters:
 
 
 def list_failures(facts: Facts) -> list[tuple[Pod, WriterFailure]]:
-    """Return the instances that have failed as the writer, except those that already report being unable to write."""
+    """Return each instance that reports a failed promotion or a failure as the writer, with that failure.
+
+    Terminating pods are omitted. So are instances with a known problem, such as a full disk, that would make them fail
+    as the writer.
+    """
     return [
         (pod, pod.instance_status.failure)
         for pod in facts.instance_pods

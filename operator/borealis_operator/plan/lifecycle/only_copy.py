@@ -92,14 +92,18 @@ def check_deletion(facts: Facts) -> Wait | None:
 
 
 def find_removed_by_restart(facts: Facts) -> Removed:
-    """Return what restarting the writer removes: just the writer if a reader can take over, else all instances."""
+    """Return which instances a restart of the writer takes down, for the check that no commit is lost.
+
+    The result is WRITER if the cluster has other instance pods, and INSTANCES (all) if the writer is the only one.
+    """
     return Removed.WRITER if len(facts.instance_pods) > 1 else Removed.INSTANCES
 
 
 def _check_replicas(facts: Facts) -> Wait | None:
-    """Return a Wait if the replicas cannot reproduce the writer's commits, so that only the writer has them.
+    """Return a reason to keep the writer running if replicas have diverged, cannot replay, or are being repaired.
 
-    The last status of an unreachable replica is still used.
+    The writer's files may then be the only usable copy of some commits. Otherwise the result is None. The last status
+    of an unreachable replica is still used.
     """
     if (resyncing := find_resyncing(facts)) is not None:
         return Wait(WaitReason.ONLY_COPY, f"{resyncing.name} resynchronizes the replicas (condition ReplayRunning)")

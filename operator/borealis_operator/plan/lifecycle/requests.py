@@ -1,4 +1,4 @@
-"""Find the operations that are requested or under way. Each function here knows one operation only.
+"""Find a cluster's requested or running operations, such as a stop or a backtrack, with one function for each kind.
 
 Progress is read from the conditions and the volume configuration, so a new operator resumes where the last one stopped.
 """
@@ -227,8 +227,9 @@ def _find_stop(facts: Facts) -> OperationRequest | None:
 def _find_deletion(facts: Facts) -> OperationRequest | None:
     """Return the cluster's deletion as an operation request; None if the cluster is not being deleted.
 
-    Unlike other operations, it does not set `removes` to be checked for the loss of commits. Status conditions keep the
-    disks until the backup and other regions have all commits, and a user can override those conditions.
+    Other operations set the request's `removes` field, which makes them wait while they could lose a commit. A deletion
+    leaves it unset, and is guarded by status conditions instead, which a user can override. The conditions keep the
+    disks until the backup and other regions have all commits.
     """
     if not facts.cluster.deleting:
         return None

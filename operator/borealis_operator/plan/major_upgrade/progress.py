@@ -132,7 +132,10 @@ def _await_turn(facts: Facts, agenda: Agenda, state: UpgradeState, status: Upgra
 
 
 def _describe_hold(facts: Facts) -> str:
-    """Return why the cut-over is deferred, or "". An upgrade requested at creation ignores the maintenance window."""
+    """Return a message if a major upgrade's cut-over must wait for the maintenance window; otherwise empty.
+
+    An upgrade that was requested when the DBCluster was created does not wait for the window.
+    """
     is_from_creation = facts.cluster.generation == 1 and facts.cluster.adoption is None
     hold = "" if is_from_creation else describe_hold(facts)
     return hold and f"the cut-over {hold}"

@@ -193,9 +193,11 @@ def find_departure(facts: Facts, status: UpgraderStatus) -> DepartureStatus | No
 
 
 def find_cutover_epoch(facts: Facts, assignment: Assignment) -> int | None:
-    """Return the last writer's epoch if the upgrader is ready and may lead the volume now; else None.
+    """Return the last writer's epoch if the upgrader pod may now take over as the volume's leader; otherwise None.
 
-    An upgrade needs the writer to confirm that it has stopped. A backtrack does not, as it discards the last commits.
+    The upgrader must be ready, and there must be no writer. For a major upgrade, the writer must also have confirmed
+    that it has stopped. A backtrack to another major version needs no confirmation, because it discards the last
+    commits anyway.
     """
     status = assignment.status
     if status is None or status.stage is not UpgraderStage.READY or facts.writer is not None:
@@ -231,7 +233,10 @@ def find_upgrade_request(facts: Facts) -> OperationRequest | None:
 
 
 def find_check_request(facts: Facts) -> OperationRequest | None:
-    """Return the upgrade check as an operation request. It counts as started once it is the upgrader's task."""
+    """Return the pending check (dry run) of a major upgrade as an operation request; None if there is none.
+
+    The check counts as started once it is assigned to the upgrader pod.
+    """
     state = find_state(facts, CHECK)
     if state is None or state.step.is_final:
         return None

@@ -28,9 +28,10 @@ CATCH_UP_S: Final = 900.0  # for a secondary to receive the commits from before 
 
 
 def choose_announcement(facts: Facts, known: GlobalConfig, agenda: Agenda) -> UnfitReason | None:
-    """Return the reason that a stopping or deleted region announces to its peers; None for any other region.
+    """Return the reason that a stopping or deleted cluster gives other regions for being unable to become the primary.
 
-    Only `DELETING` lets the primary's deletion stop waiting for this region.
+    Return None if the cluster is neither being stopped nor deleted. A primary that is itself being deleted waits for
+    this region to receive its log, unless the reason is `DELETING`.
     """
     if not agenda.is_requested(Operation.DELETE):
         stopping = UnfitReason.STOPPING if known.seeded else UnfitReason.NOT_SEEDED
@@ -53,13 +54,13 @@ def _has_caught_up(facts: Facts, known: GlobalConfig) -> bool:
 
 
 def _find_deleted_primary(facts: Facts, known: GlobalConfig) -> RegionReport | None:
-    """Return the last report of the primary, if that announced its deletion."""
+    """Return the primary region's last report if it says that its cluster is being deleted; otherwise None."""
     peer = facts.gateway_status.find_peer(known.mandate.primary) if facts.gateway_status else None
     return peer.report if peer and read_unfit_reason(peer.report) == UnfitReason.DELETING else None
 
 
 def _measure_wait(facts: Facts) -> float:
-    """Return the seconds since the deletion stopped the instances; 0 before that."""
+    """Return the seconds that a cluster's deletion has waited for other regions since its instances stopped, or 0."""
     since = timestamp(facts.cluster.status.condition(UNREPLICATED).last_transition_time)
     return facts.now - (since or facts.now)
 
@@ -103,10 +104,10 @@ def _judge(facts: Facts, agenda: Agenda) -> Condition | None:
 
 
 def _judge_catch_up(facts: Facts, known: GlobalConfig) -> Condition | None:
-    """Return the condition while a deleted secondary waits for the primary's last commits; None once it gives up.
+    """Return ReplicationIncomplete=True while a secondary's deletion waits for the primary region's last commits.
 
-    Giving up is safe, because the primary's disks keep the commits. The wait has a time limit unless the primary is
-    being deleted too.
+    Return None once the wait is abandoned, which is safe because the primary's disks keep those commits. The wait has a
+    time limit unless the primary is being deleted too.
     """
     primary = known.mandate.primary
     waited_s = _measure_wait(facts)
@@ -122,7 +123,10 @@ def _judge_catch_up(facts: Facts, known: GlobalConfig) -> Condition | None:
 
 
 def _cannot_catch_up(facts: Facts, primary: str) -> bool:
-    """Return whether the gateway has found that no more log can arrive. False while the gateway is starting."""
+    """Return whether this secondary can get no more log from the primary region. False while its gateway starts.
+
+    The secondary has diverged or is too far behind, or the primary has been unreachable for SILENCE_S seconds.
+    """
     seen = facts.gateway_status
     if facts.gateway is None or seen is None or seen.asking or (peer := seen.find_peer(primary)) is None:
         return False

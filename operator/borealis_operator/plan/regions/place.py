@@ -84,7 +84,7 @@ def plan_regions(facts: Facts, config: VolumeConfig, space: Space, agenda: Agend
 
 
 def _judge_fitness(facts: Facts, known: GlobalConfig, space: Space, agenda: Agenda) -> str:
-    """Return why this region could not take over, as an `UnfitReason` or "".
+    """Return why this region could not become the primary, as an `UnfitReason`; empty if it could.
 
     Right after the operator starts, the previous reason is kept until the pods have reported.
     """

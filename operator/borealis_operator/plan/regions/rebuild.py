@@ -67,9 +67,10 @@ def plan_rebuild(facts: Facts, config: VolumeConfig, known: GlobalConfig) -> Reb
 
 
 def _name_snapshot(facts: Facts, known: GlobalConfig, seen: GatewayStatus) -> str:
-    """Return the name for the Snapshot of the volume's last state: a suitable existing one, or an unused name.
+    """Return the name of the Snapshot that preserves a diverged secondary's commits before its volume is rebuilt.
 
-    The preferred name may be taken by a user's Snapshot, or by one from an earlier cluster or divergence.
+    The name is `<cluster>-diverged-<n>`, and an existing Snapshot is reused if it has all those commits. A suffix is
+    added if the name belongs to any other Snapshot, such as a user's, or one from an earlier cluster or divergence.
     """
     first = f"{facts.cluster.name}-diverged-{known.rebuilds + 1}"
     unfit = facts.snapshot_names - {each.name for each in facts.snapshots if _has_all(each, known, seen)}
@@ -90,9 +91,9 @@ def _is_void(snapshot: Snapshot) -> bool:
 
 
 def _keep_snapshots(facts: Facts, known: GlobalConfig, seen: GatewayStatus) -> RebuildPlan | None:
-    """Request a page image for each Snapshot that still depends on the log, and record the finished images.
+    """Plan a page image for each Snapshot that needs the volume's log, which the volume's rebuild will discard.
 
-    Return None once no Snapshot depends on the log.
+    Finished images are recorded in the Snapshots' statuses. Return None once no Snapshot needs the log.
     """
     resting = [each for each in facts.snapshots if not (each.image or each.released or _is_void(each))]
     if not resting:

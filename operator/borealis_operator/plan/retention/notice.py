@@ -103,7 +103,10 @@ def _is_valid(setting: Setting, recorded: Value | None) -> bool:
 
 
 def _is_spec_in_force(facts: Facts) -> bool:
-    """Return whether the cluster is new, or an earlier pass has applied this very spec."""
+    """Return whether the spec's retention settings are already in effect, and so need no notice period.
+
+    They are if the cluster is new, or if this generation of the spec was reconciled and no reduction is pending.
+    """
     cluster = facts.cluster
     if not cluster.status.epoch and cluster.adoption is None:
         return True

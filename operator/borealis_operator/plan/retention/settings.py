@@ -85,7 +85,7 @@ def _write_snapshot_schedule(spec: ClusterSpec, cron: Value) -> ClusterSpec:
 
 
 def _measure_schedule(cron: Value) -> float:
-    """Return the seconds that a fixed number of runs of a Snapshot schedule spans.
+    """Return the seconds that SAMPLED_TIMES consecutive runs of a Snapshot cron schedule span, to compare schedules.
 
     Only a limited number of Snapshots is kept, so a more frequent schedule amounts to a shorter retention.
     """

@@ -1,6 +1,6 @@
-"""Report a pod that does not come up with a new engine image, and replace it once the user has withdrawn that image.
+"""Report a pod that fails to start with a new engine image, and replace it once the user has rolled the image back.
 
-The rollouts stop at such a pod by themselves. `status.engineImage` remembers the image to go back to.
+A rolling restart does not continue past such a pod. `status.engineImage` records the last image that worked.
 """
 
 from collections.abc import Iterator
@@ -84,10 +84,10 @@ def _has_failed(facts: Facts, pod: Pod) -> bool:
 
 
 def withdrawal_steps(a: InstancesAssessment) -> Iterator[InOrder]:
-    """Delete the broken pods whose engine image has been rolled back before it ever ran successfully.
+    """Delete the pods that fail with a new engine image, once the user has rolled that image back.
 
-    This is a repair, so it needs neither a maintenance window nor a request. A rollout would wait for such a pod
-    forever.
+    This applies only to an image with which the cluster never ran successfully. It is a repair, so it needs neither a
+    maintenance window nor a request. A rolling restart would wait forever for such a pod to become ready.
     """
     facts = a.facts
     proven = find_proven_image(a.facts)

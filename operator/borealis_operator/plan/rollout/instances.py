@@ -102,14 +102,20 @@ def plan_rollout(
 
 
 def list_in_restart_order(facts: Facts) -> list[Pod]:
-    """Return the pods of the instances that stay: readers by promotion tier, then the writer."""
+    """Return the instance pods in the order of a rolling restart: readers by promotion tier, then the writer.
+
+    Pods that are terminating or have terminated, and pods whose DBInstance is being deleted, are omitted.
+    """
     tiers = {i.name: i.tier for i in facts.instances if not i.deleting}
     own = [p for p in facts.instance_pods if p.instance in tiers and not p.terminating and not p.over]
     return sorted(own, key=lambda p: (p == facts.writer, tiers[p.instance], p.name))
 
 
 def find_restart_blocker(facts: Facts, entitlements: Sequence[Entitlement], *, heard: int, has_due: bool) -> str:
-    """Return what blocks the next restart, or the rollout's completion if not `has_due`; empty if nothing does."""
+    """Return why the rolling restart of the instances cannot proceed; empty if it can.
+
+    `has_due` is False if no pod is left to restart. The result then says why the rollout is not complete yet.
+    """
     return _find_blocker(facts, entitlements, heard) or (_find_outage(facts) if has_due else "")
 
 
@@ -185,9 +191,9 @@ def _would_differ(facts: Facts, pod: Pod) -> bool:
 
 
 def rollout_steps(facts: Facts, rollout: Rollout) -> Iterator[Action]:
-    """Delete the next pod to restart; a later pass makes another one for its DBInstance.
+    """Delete the next instance pod of a rolling restart. A later pass creates its replacement.
 
-    The writer hands over first (`switchover`), unless no other instance can take its place.
+    The writer's pod is deleted only after a switchover, unless no other instance can take its place.
     """
     if relieved := rollout.relieved:
         yield Delete(kind="Pod", name=relieved.name, uid=relieved.uid)

@@ -61,9 +61,10 @@ def _render_start(opening: float | None) -> dict[str, str]:
 
 
 def request_steps(a: InstancesAssessment) -> Iterator[InOrder]:
-    """Remove the request to apply maintenance once it is done, so that a later change waits for the window again.
+    """Remove the DBCluster's annotation that applies pending maintenance immediately, once all restarts are done.
 
-    The write fails if the DBCluster has changed since the pass read it: the request may be meant for that change too.
+    Later changes then wait for the maintenance window again. The write fails if the DBCluster was edited since this
+    pass read it, because the user may want the annotation to apply to that edit too.
     """
     cluster = a.facts.cluster
     if cluster.applies_maintenance and _is_done(a):

@@ -141,7 +141,7 @@ def _is_urgent(facts: Facts, pod: Pod) -> bool:
 
 
 def _measure_fill(pod: Pod) -> float:
-    """Return how much of an instance's quota on the storage nodes is used by pages that only a restart can free."""
+    """Return the fraction of an instance's spill limit that is used by spilled pages which only a restart can free."""
     status = pod.agent.status
     cache = status.cache if isinstance(status, InstanceStatus) else None
     if cache is None or not cache.permanent or not cache.spill_limit:
@@ -155,7 +155,10 @@ def _read_announcement(facts: Facts) -> float:
 
 
 def _await_image(pod: Pod, pages: KeptPages) -> str:
-    """Return a wait message if the newest page image is too old for a restart to free space; otherwise empty."""
+    """Return a message if an instance's restart to free storage space must wait for a newer page image; else empty.
+
+    The restart waits while the log that the new pod would replay is large compared with the space to be freed.
+    """
     cost = measure_cost(pod.instance_status, pages) if pod.instance_status else 0
     if pages.backlog <= max(pages.worthwhile, cost * BACKLOG_SHARE):
         return ""

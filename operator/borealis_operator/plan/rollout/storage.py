@@ -78,10 +78,11 @@ def _list_lasting(a: StorageAssessment) -> list[Pod]:
 
 
 def _find_idle(a: StorageAssessment, due: tuple[Pod, ...]) -> tuple[Pod, ...]:
-    """Return the outdated pods that serve nothing. They are restarted first, since the change may fix them.
+    """Return the outdated storage pods in `due` that are Pending or unreachable.
 
-    An unreachable pod may still serve the writer. It is included only if all other storage nodes are current, or if the
-    volume is not in service yet.
+    They are restarted first, because the new settings may fix them. A pod that the operator cannot reach may still
+    serve the writer. It is therefore included only if all other storage nodes are caught up, or if the volume is not in
+    service yet.
     """
     spare_silent = not a.facts.sealed or allow_storage_evictions(a).evicts_unready
     return tuple(pod for pod in due if pod.phase == "Pending" or (pod.agent.suspect and spare_silent))

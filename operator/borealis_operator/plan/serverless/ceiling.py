@@ -66,14 +66,15 @@ def find_pending_resize(pod: Raw) -> Raw:
 
 
 def list_lacking(has: Mapping[str, str], wanted: Mapping[str, str]) -> list[str]:
-    """Return the resources of which `has` has less than `wanted`."""
+    """Return the names of the resources (CPU, memory) whose quantity is lower in `has` than in `wanted`."""
     return [name for name in STEPS if parse_quantity(has.get(name, "0")) < parse_quantity(wanted.get(name, "0"))]
 
 
 def decide_ceiling(pod: Raw, wanted: Mapping[str, str], *, now: float) -> ResizeCeiling | None:
-    """Return the next temporary cap on a pod's requests, which halves any increase that the kubelet has not granted.
+    """Return a temporary cap on a pod's CPU and memory requests after an in-place resize was not granted, or None.
 
-    An expired cap is kept while the pod has less than `wanted`, because it records why the resize was not granted.
+    The cap is halfway between what the kubelet has granted and what was requested. An expired cap is kept while the pod
+    has less than `wanted`, because it records why the resize was not granted.
     """
     known = read_ceiling(pod)
     asked = read_requests(pod)
@@ -94,7 +95,11 @@ def decide_ceiling(pod: Raw, wanted: Mapping[str, str], *, now: float) -> Resize
 
 
 def fit_requests(pod: Raw, wanted: Mapping[str, str], allocatable: Mapping[str, str], *, now: float) -> dict[str, str]:
-    """Return the `wanted` requests, capped by the node's size and by any cap left by a resize that was not granted."""
+    """Return the `wanted` CPU and memory requests of a pod, reduced to what its Kubernetes node may grant.
+
+    The limits are the node's allocatable resources less the pod's sidecars, and any temporary cap that was set after
+    the kubelet did not grant a resize.
+    """
     ceiling = _find_in_force(decide_ceiling(pod, wanted, now=now), now)
     spec = section(pod, "spec")
     sidecars = [each for each in spec.get("containers") or () if each != own_container(pod)]

@@ -30,7 +30,10 @@ def list_lost_endpoints(a: Assessment) -> Iterator[str]:
 
 
 def list_renewals(a: Assessment) -> Iterator[str]:
-    """Yield a message if certificates need renewal, which all pods must be running to confirm."""
+    """Yield a reason to keep a serverless cluster awake if its TLS certificates need renewal.
+
+    All pods must be running to confirm that they have loaded the new certificates.
+    """
     if any(tls_steps(a.access.tls)):
         yield "certificates are being renewed"
 

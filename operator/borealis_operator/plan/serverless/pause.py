@@ -80,7 +80,7 @@ def judge_pause(a: Assessment, activity: Activity | None) -> Pause:
 
 
 def ask_instances(facts: Facts, step: PauseStep) -> Iterator[AskPause]:
-    """Ask each instance to enter the pause state for `step`, if it is still in an earlier state."""
+    """Ask each serverless instance to pause or resume as `step` requires, unless it has already done so."""
     if step not in ORDERS:
         return
     wanted, earlier = ORDERS[step]

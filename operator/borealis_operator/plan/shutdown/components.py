@@ -15,7 +15,7 @@ from borealis_operator.plan.lifecycle.stop import is_backed_up
 
 
 def list_needed_components(facts: Facts, operation: OperationRequest) -> set[str]:
-    """Return the components that must run in the present step of a stop or a deletion that has begun."""
+    """Return the kinds of pods that must keep running in the current step of a cluster's stop or deletion."""
     if operation.step == REPLICATING:
         return {STORAGE, MATERIALIZER, GATEWAY}
     if operation.step == BACKING_UP or operation.kind is Operation.DELETE:

@@ -1,13 +1,13 @@
 """Take Snapshots: choose an LSN, and ensure that the volume retains the page image and log needed to restore it.
 
-The position is the durable LSN that the writer reports when it is asked after the Snapshot appeared, so every commit
-that was acknowledged before lies below it. Three storage nodes confirm that it was the only writer then: as long as
-three have promised no later epoch, no later epoch has a leader, since four must promise. The durable LSN of an epoch
-covers all earlier epochs. In a secondary the relay stands for the writer.
+The operator asks the writer for its durable LSN after the Snapshot was created, so every commit acknowledged before the
+creation lies below that LSN, including the commits of earlier epochs. Three storage nodes must confirm that they have
+promised no later epoch. This proves that there is no newer writer, which would need the promises of four of the six. In
+a secondary region, the gateway is asked instead of the writer.
 
-The position is written into the Snapshot's status first. The configuration's pins follow the statuses
-(`plan.storage.pins`). The Snapshot is available once four members know the pin and none has dropped the data for it;
-decision 036 says why that is enough. A reader or the materializer must also have replayed the log up to it.
+The LSN is first written into the Snapshot's status, from which `plan.storage.pins` derives a pin in the volume
+configuration. The Snapshot is available once four members know the pin and none has dropped the data for it; decision
+036 says why that is enough. A reader or the materializer must also have replayed the log up to the LSN.
 """
 
 from collections.abc import Iterator, Sequence
@@ -56,7 +56,10 @@ class Kept:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Passed:
-    """The volume may have dropped data for the Snapshot's LSN before the pin took effect, so a new LSN is needed."""
+    """The result that a pending Snapshot needs a new LSN.
+
+    The volume may have deleted the data for the chosen LSN before the storage nodes learned that they must retain it.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -94,11 +94,12 @@ def make_config(
 
 
 def rebuild_config(remembered: Mapping[str, VolumeConfig], uid: str) -> VolumeConfig | None:
-    """Reconstruct a lost ConfigMap's configuration from the members' own copies; None if no quorum agrees.
+    """Reconstruct the volume configuration from the members' own copies, after its ConfigMap was lost.
 
-    The result has the highest membership generation that a write quorum of its own members holds, and that generation's
-    newest revision. If a minority holds a later generation, no member is replaced afterwards: see `later_generations`.
-    A copy from a member of an older release lacks page nodes and pins, so it is used only as a last resort.
+    The result is the newest revision of the highest membership generation on which a write quorum of that generation's
+    members agrees; None if there is no such generation. If a minority has a later generation, the operator replaces no
+    member afterwards: see `later_generations`. A copy from a member of an older release lacks page nodes and pins, so
+    it is used only as a last resort.
     """
     held = [(member, config) for member, config in remembered.items() if config.cluster_uid == uid and config.sealed]
     for generation in sorted({config.generation for _, config in held}, reverse=True):

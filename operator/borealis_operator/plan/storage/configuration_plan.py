@@ -139,7 +139,10 @@ def _find_settings(facts: Facts, config: VolumeConfig, space: Space) -> VolumeSe
 
 
 def _make_volume(facts: Facts) -> ConfigurationPlan:
-    """Plan the first configuration, or the one that the members hold if the ConfigMap was lost or damaged."""
+    """Plan the creation of the volume's ConfigMap, for a new cluster or after it was lost or damaged.
+
+    A lost or damaged configuration is recovered from the members' own copies.
+    """
     cluster = facts.cluster
     name = volume_name(facts.cluster.name)
     live = facts.live("ConfigMap", name)
@@ -185,7 +188,10 @@ def copy_steps(facts: Facts, *, stopped: bool) -> Iterator[Patch]:
 
 
 def _read_copies(facts: Facts) -> dict[str, VolumeConfig]:
-    """Return the readable configuration copies from the PVC annotations by member, like `Facts.remembered`."""
+    """Return the copies of the volume configuration that a stopped cluster keeps in PVC annotations, by member ID.
+
+    Malformed copies are skipped. The result has the same form as `Facts.remembered`.
+    """
     found: dict[str, VolumeConfig] = {}
     for name, claim in facts.claims.items():
         try:

@@ -61,11 +61,11 @@ def _is_broken(health: MemberHealth, pods: Mapping[str, Pod]) -> bool:
 def _find_neighbours(
     a: StorageAssessment, judged: Sequence[MemberHealth], behind: Sequence[MemberHealth], pods: Mapping[str, Pod]
 ) -> frozenset[str]:
-    """Return the storage pods that may also be evicted from a cordoned node after a first one was.
+    """Return the storage pods that may be evicted from a cordoned Kubernetes node although one is already down.
 
-    If the zone has no other node, the first pod stays Pending until the node is back, so a drain would wait forever to
-    evict the second. The eviction is allowed if the storage nodes on other hosts are caught up, form a write quorum,
-    and include a complete zone, which has all pages.
+    If the zone has no other Kubernetes node, the first evicted pod stays Pending until this node is back. With only one
+    eviction at a time, the drain would never finish. Further evictions are allowed if the storage nodes on other hosts
+    are caught up, form a write quorum, and include a complete zone, which has all pages.
     """
     host = behind[0].node
     cordoned = any(node.name == host and not node.schedulable for node in a.facts.nodes)

@@ -117,7 +117,7 @@ def has_counted(status: StorageStatus, config: VolumeConfig) -> bool:
 
 
 def _find_crowded(facts: Facts, config: VolumeConfig, disks: Sequence[Disk]) -> tuple[str, ...]:
-    """Return the zone of each page node to add, once any zone is filling up.
+    """Return one zone name for each page node to add; empty unless the storage nodes of some zone are filling up.
 
     A large volume needs several new nodes at a time to keep up with its growth.
     """

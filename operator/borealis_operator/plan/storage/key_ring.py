@@ -21,11 +21,12 @@ def list_key_statuses(pods: Iterable[Pod]) -> dict[str, KeyStatus]:
 
 
 def choose_key_ring(facts: Facts, config: VolumeConfig) -> WrappedRing | None:
-    """Return the wrapped key ring that the volume configuration should have now.
+    """Choose the key ring (the data keys, encrypted by the KMS key) to store in the volume configuration.
 
-    A ring under a new KMS key version is adopted only once every agent that has the key offers it. Kubelets update a
-    Secret at different times, and an agent that lacks the new version would conclude that the key was disabled. If the
-    ConfigMap was restored from a backup and the storage nodes have a newer ring, their ring is used.
+    After a rotation of the KMS key, the re-encrypted ring is chosen only once every agent that can use the key has
+    proposed it. Kubelets update a Secret at different times, and an agent that lacks the new key version would conclude
+    that the key was disabled. If the ConfigMap was restored from a backup and the storage nodes have a newer ring,
+    their ring is used.
     """
     stored = config.key_ring
     held = (status.key_ring for pod in facts.storage_pods if (status := pod.storage_status) and status.key_ring)

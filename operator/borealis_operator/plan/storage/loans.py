@@ -35,7 +35,7 @@ def wanted_loans(facts: Facts, config: VolumeConfig) -> tuple[LentImage, ...]:
 
 
 def find_new_borrowers(facts: Facts, config: VolumeConfig | None) -> tuple[str, ...]:
-    """Return the names of the clones that are newly granted a page image when this pass writes `config`."""
+    """Return the names of the clones for which this volume starts to retain a page image once `config` is written."""
     if config is None or facts.volume is None:
         return ()
     granted = {loan.clone for loan in config.loans if loan not in facts.volume.config.loans}

@@ -97,7 +97,7 @@ def judge_member(facts: Facts, member: Member, *, joins: bool = False, pages: bo
 
 
 def _good_states(facts: Facts) -> tuple[StorageState, ...]:
-    """Return the states in which a member is healthy. EMPTY is one of them until the volume has data."""
+    """Return the states in which a member counts as healthy: CURRENT, and also EMPTY while the volume has no data."""
     begun = (facts.cluster.status.epoch or facts.writer) and not facts.awaits_seed
     return (StorageState.CURRENT,) if begun else (StorageState.EMPTY, StorageState.CURRENT)
 

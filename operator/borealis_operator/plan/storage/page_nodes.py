@@ -1,14 +1,14 @@
 """Manage the life cycle of page nodes, which store pages but no log, and let a volume outgrow its members' PVCs.
 
-A page node exists because its claim does: the configuration follows the claims. So a configuration that was put back
-from a backup finds its page nodes again, and none is deleted for being unknown. No election knows page nodes, so they
-come and go by revisions.
+The list of page nodes in the volume configuration is derived from their PVCs. A configuration that was restored from a
+backup therefore regains its page nodes, and none is deleted for being unlisted. Page nodes do not vote in elections, so
+adding or removing one changes only the configuration's revision, and not its membership generation.
 
 | stage | in the configuration | ends when |
 |---|---|---|
 | new | weight 0, no disk id | its disk is formatted |
 | in service | a weight | a successor takes over its part of the blobs, or it is to be removed |
-| leaving | weight 0, a disk id | it holds nothing that others need; then its pod and claim are deleted, and its entry |
+| leaving | weight 0, a disk id | none of its data is needed; its pod and PVC are deleted, and then its entry |
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -102,7 +102,10 @@ def find_unwanted(facts: Facts, config: VolumeConfig) -> Iterator[MemberId]:
 
 
 def _choose_leaving(facts: Facts, config: VolumeConfig, unwanted: set[MemberId]) -> Iterator[MemberId]:
-    """Yield the page nodes to empty now: in each zone one at a time, the newest first, if the others have space."""
+    """Yield the `unwanted` page nodes whose blobs should now start moving to other storage nodes.
+
+    Each zone empties one page node at a time, the newest first, and only if its remaining storage nodes have space.
+    """
     for zone in {member.zone for member in config.members}:
         nodes = [node for node in config.page_nodes if node.zone == zone]
         if any(not node.weight for node in nodes):
@@ -113,9 +116,10 @@ def _choose_leaving(facts: Facts, config: VolumeConfig, unwanted: set[MemberId])
 
 
 def has_space_without(facts: Facts, config: VolumeConfig, node: Member) -> bool:
-    """Whether the other storage nodes of its zone can take the pages of a page node, and need not grow for that.
+    """Whether the pages of page node `node` fit on the other storage nodes of its zone, without expanding their PVCs.
 
-    They also need space for the next page image, which is assumed to be at least as large as the log that it replaces.
+    Those nodes also need space for the next page image, which is assumed to be at least as large as the log that it
+    replaces.
     """
     disks = [disk for disk in read_disks(facts, config) if disk.node.zone == node.zone]
     own = next((disk.status for disk in disks if disk.node.id == node.id), None)
@@ -128,9 +132,10 @@ def has_space_without(facts: Facts, config: VolumeConfig, node: Member) -> bool:
 
 
 def is_dispensable(facts: Facts, config: VolumeConfig, node: MemberHealth) -> bool:
-    """Whether a leaving page node holds nothing that the others or an instance need.
+    """Whether a page node that is being removed can be deleted now, because none of its data is still needed.
 
-    Every other node must have all of its own blobs. A node that is lost or long unreachable is not waited for.
+    Every remaining storage node must have all blobs that are assigned to it. The page node must also have no blobs left
+    to hand over and no spilled pages of an instance, unless it is lost or has long been unhealthy.
     """
     pods = {pod.name: pod.storage_status for pod in facts.storage_pods}
     known = [pods.get(each.name) for each in config.page_keepers]

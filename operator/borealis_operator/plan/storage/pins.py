@@ -72,7 +72,10 @@ def find_orphaned_snapshots(snapshots: Sequence[Snapshot], config: VolumeConfig)
 def _find_pins(
     snapshots: Iterable[Snapshot], pins: Iterable[Pin], name_of: Callable[[Snapshot], str]
 ) -> tuple[Pin, ...]:
-    """Return each Snapshot's name and LSN as a retention pin. If its LSN is malformed, its entry in `pins` is kept."""
+    """Return a retention pin, a name and an LSN, for each Snapshot that has an LSN and is not being deleted.
+
+    If the LSN in a Snapshot's status is malformed, the Snapshot keeps its existing pin from `pins`.
+    """
     present = {pin.name: pin for pin in pins}
     found = dict[str, Pin]()
     for snapshot in snapshots:

@@ -65,10 +65,10 @@ def is_due(health: MemberHealth, delay: float) -> bool:
 def decide_replacement(
     members: Sequence[MemberHealth], *, delay: float, schedulable: Collection[MemberId]
 ) -> Begin | Stay:
-    """Choose the member to replace, or explain why none is. Call this only while no member is joining.
+    """Choose the volume member to replace, or explain why none is replaced. Call this only while no member is joining.
 
-    Lost members come first, then those with the longest outage. `schedulable` has the members for which a
-    Kubernetes node takes a new storage node.
+    Lost members come first, then those with the longest outage. `schedulable` lists the members whose replacement could
+    be scheduled on some Kubernetes node.
     """
     due = sorted((m for m in members if is_due(m, delay)), key=lambda m: (m.fate is not Fate.LOST, -m.waited))
     if not due:

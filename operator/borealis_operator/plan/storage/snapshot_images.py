@@ -118,9 +118,9 @@ def _find_made(facts: Facts, config: VolumeConfig, snapshot: Snapshot) -> str:
 
 
 def _read_reports(facts: Facts, config: VolumeConfig) -> list[StorageStatus]:
-    """Return the statuses of the storage nodes that hold pages.
+    """Return the statuses of the storage nodes that hold pages, or [] unless all of these statuses are up to date.
 
-    The result is empty until all of them have compared their blobs with the configuration `config`.
+    A status is up to date once the node has checked which blobs it lacks under the current revision of `config`.
     """
     by_name = {pod.name: status for pod in facts.storage_pods if (status := pod.storage_status)}
     reachable = (by_name[node.name] for node in config.page_keepers if node.name in by_name)

@@ -104,7 +104,11 @@ def is_short(space: Space) -> bool:
 
 
 def thin_out(images: Sequence[ImageStatus], *, now: float) -> list[ImageStatus]:
-    """Keep only the first page image of each time interval. The intervals are powers of two, and grow with age."""
+    """Select the page images to retain for the backtrack window: many recent ones, and fewer old ones.
+
+    The first image of each time interval is kept. An interval's length in seconds is a power of two that grows with the
+    image's age.
+    """
     spans = dict[tuple[int, float], ImageStatus]()
     for image in images:
         age = now - image.made_at

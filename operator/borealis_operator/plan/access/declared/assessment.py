@@ -80,7 +80,7 @@ def _judge_deleted(facts: Facts, declaration: Declaration, wanted: DeclaredDatab
 
 
 def _find_conflict(facts: Facts, declaration: Declaration, wanted: DeclaredDatabase | DeclaredRole) -> str:
-    """Return an error message if the object conflicts with its DBCluster's spec; otherwise empty."""
+    """Return an error message if a Database or DatabaseRole conflicts with its DBCluster's spec; otherwise empty."""
     spec = facts.cluster.spec
     if isinstance(wanted, DeclaredDatabase):
         is_needed = declaration.drops and wanted.name == spec.database_name
@@ -162,6 +162,9 @@ def _read_own_password(facts: Facts, name: str) -> tuple[str, str]:
 def _seal(
     facts: Facts, declaration: Declaration, entry: DeclaredDatabase | DeclaredRole
 ) -> DeclaredDatabase | DeclaredRole:
-    """Return a declared database or role with a hash of its content, under which the writer reports the result."""
+    """Return the desired database or role (`entry`) with its `digest` set to a hash of its content.
+
+    The writer includes the hash when it reports the result, which shows which version of the entry it has applied.
+    """
     content = "\0".join((facts.cluster.volume_id, declaration.kind, entry.to_json()))
     return replace(entry, digest=hashlib.sha256(content.encode()).hexdigest()[:16])

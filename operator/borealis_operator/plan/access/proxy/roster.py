@@ -35,7 +35,10 @@ class Roster:
 
 
 def plan_roster(facts: Facts, *, heard: int) -> Roster:
-    """Decide the action for each proxy pod. `heard` is the number of volume members that the operator can reach."""
+    """Decide which proxy pods keep serving, which stop accepting new clients, and which are deleted.
+
+    `heard` is the number of volume members that the operator can reach.
+    """
     present = sorted((pod for pod in facts.proxies if not pod.terminating), key=lambda pod: (pod.created, pod.name))
     deleted = {pod.name: (pod, why) for pod in present if (why := _find_end(facts, pod, heard))}
     kept = [pod for pod in present if pod.name not in deleted]

@@ -48,7 +48,10 @@ def proxy_steps(a: ProxyAssessment, *, idle: bool = False) -> Iterator[Action]:
 
 
 def _retire_pods(facts: Facts, roster: Roster) -> Iterator[Action]:
-    """Delete finished pods, mark replaced pods as draining, and restore the serving label of the others."""
+    """Delete the proxy pods that `roster` marks for deletion, and label the remaining ones as serving or draining.
+
+    A pod that has a replacement is labelled as draining, so that it gets no new clients.
+    """
     for pod, reason in roster.deleted:
         event = Announce(reason="ProxyPodDeleted", message=f"{pod.name} is deleted: {reason}")
         yield InOrder(parts=(Delete(kind="Pod", name=pod.name, uid=pod.uid), event))

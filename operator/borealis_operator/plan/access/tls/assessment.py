@@ -57,33 +57,42 @@ class TlsAssessment:
 
     @cached_property
     def spec(self) -> TlsSpec:
-        """`spec.tls` with the effective lifetimes, which are ten years while some pod cannot reload certificates."""
+        """`spec.tls` with the certificate lifetimes that are in effect.
+
+        The lifetimes are ten years while any pod runs an older release that cannot reload certificates.
+        """
         spec = self.facts.cluster.spec.tls
         return spec if self.reloads else replace(spec, leaf_lifetime_s=UNRENEWED_S, authority_lifetime_s=UNRENEWED_S)
 
     @cached_property
     def own_roles(self) -> tuple[str, ...]:
-        """The certificate roles, such as storage node or instance, for which the operator issues the certificate."""
+        """The kinds of certificate that the operator issues, such as those for storage nodes and for instances.
+
+        The server certificate for SQL clients is excluded if the user supplies it.
+        """
         return tuple(role for role in ROLES if role != SERVER or self.users_leaf is None)
 
     @cached_property
     def due(self) -> tuple[str, ...]:
-        """The certificate roles, such as storage node or instance, whose certificate must be issued or renewed now."""
+        """The kinds of certificate, such as those for storage nodes or instances, to issue or renew now."""
         renamed = (SERVER,) if self.is_misnamed else ()
         return tuple(role for role in self.own_roles if role in renamed or self._needs_issue(self.leaves.get(role)))
 
     @cached_property
     def is_misnamed(self) -> bool:
-        """Whether the server certificate must be reissued for changed host names.
+        """Whether the server certificate must be reissued because the cluster's host names have changed.
 
-        False until all pods can reload it.
+        This is False while any pod cannot reload certificates without a restart.
         """
         leaf = self.leaves.get(SERVER) if SERVER in self.own_roles and self.reloads else None
         return leaf is not None and set(find_hosts(leaf)) != set(self.hosts)
 
     @cached_property
     def rewrites(self) -> Mapping[str, Leaf]:
-        """The desired contents of the Secrets that need an update but no new certificate, by role."""
+        """The new contents of the TLS Secrets that must be updated without issuing a certificate, by certificate role.
+
+        Such an update changes the list of trusted CAs, or copies the user's own server certificate.
+        """
         trusted = join_certificates(self.authorities.trusted)
         due = self.due if self.authorities.signer else ()
         own = (role for role in self.own_roles if role in self.leaves and role not in due)
@@ -180,8 +189,9 @@ def _find_authorities(facts: Facts, own: Sequence[Leaf]) -> Authorities:
 def _all_reload(holders: Sequence[Holder], own: Sequence[Leaf]) -> bool:
     """Return whether all pods run a release that can reload certificates without a restart.
 
-    While some pod has not reported, the previous answer is inferred from the existing certificates. The operator issues
-    very long-lived certificates only if some pod cannot reload, so a lifetime above the spec's maximum means no.
+    While some pod has not reported, the lifetimes of the existing certificates (`own`) are checked too. The operator
+    exceeds the longest configurable lifetime only if some pod cannot reload certificates. If it has done so, the result
+    stays False.
     """
     feared = any(leaf.pair.certificate.lifetime_s > span_seconds(LONGEST_LEAF) for leaf in own)
     unknown = not holders or any(holder.pod.agent.last is None for holder in holders)

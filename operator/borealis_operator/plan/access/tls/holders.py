@@ -32,13 +32,13 @@ class Holder:
 
     @cached_property
     def lacks(self) -> tuple[str, ...]:
-        """The current TLS Secrets that the pod has not reported as loaded, identified by certificate role."""
+        """The kinds (roles) of certificate whose current version this pod has not yet reported as loaded."""
         status = self.pod.agent.last
         return tuple(role for role, leaf in self.leaves.items() if not status or leaf.digest not in status.certificates)
 
     @property
     def changed_at(self) -> int:
-        """The latest change time of the Secrets that the pod has not loaded; 0 if there is none."""
+        """The time of the latest change to a TLS Secret that this pod has not loaded yet; 0 if there is none."""
         return max((self.leaves[role].changed_at for role in self.lacks), default=0)
 
     @property

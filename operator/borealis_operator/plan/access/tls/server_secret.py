@@ -83,9 +83,9 @@ def find_path(leaf: Leaf) -> tuple[Certificate, ...]:
 
 
 def find_roots(leaf: Leaf) -> tuple[Certificate, ...]:
-    """Return the authorities by which clients verify the certificate, as far as the Secret has them.
+    """Return the CA certificates in a server certificate's Secret that clients can use to verify the server.
 
-    Without a root and without `ca.crt`, that is the last intermediate CA of the chain.
+    If the Secret has neither a root CA nor `ca.crt`, the last intermediate CA of the chain is returned.
     """
     given = read_certificates(leaf.authorities)
     path = find_path(leaf)

@@ -54,7 +54,11 @@ def tls_steps(a: TlsAssessment) -> Iterator[Action]:
 
 
 def _group_issues(a: TlsAssessment) -> Iterator[tuple[str, ...]]:
-    """Split the certificates that are due into separate actions, so that a rejected Secret does not block others."""
+    """Yield the roles of the certificates to issue now, as one group for each action.
+
+    A new cluster's certificates form one group. Later, each certificate has its own, so that the API server's rejection
+    of one Secret does not block the other certificates.
+    """
     if a.authorities.signer:
         yield from ((role,) for role in a.due)
     elif not a.authorities.trusted:
