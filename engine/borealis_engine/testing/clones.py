@@ -62,7 +62,10 @@ class RestoredNodes(StorageNodes):
 
 
 async def count_bytes(nodes: StorageNodes) -> tuple[int, int]:
-    """Return the bytes of blobs that the nodes store, and that they read from the source, once they are up to date."""
+    """Return the total bytes of blobs that a clone's nodes store, and the bytes that they borrow from its source.
+
+    Wait first until all six nodes report their pages for the current revision of the configuration.
+    """
     while True:
         statuses = [await nodes.status(number) for number in range(6)]
         if all(status.pages_revision == nodes.config.revision for status in statuses):
@@ -72,7 +75,7 @@ async def count_bytes(nodes: StorageNodes) -> tuple[int, int]:
 
 
 async def revise(nodes: StorageNodes, *agents: Agent, **changes: Any) -> None:
-    """Send the next revision of a configuration to the nodes, and to those of `agents` that run."""
+    """Apply `changes` to the volume's configuration, and send the new revision to the nodes and running `agents`."""
     await nodes.push(replace(nodes.config, revision=nodes.config.revision + 1, **changes), *nodes.processes)
     for agent in agents:
         with suppress(aiohttp.ClientConnectorError):

@@ -236,7 +236,10 @@ async def _image() -> Image:
 
 
 def make_image(key_id: str = "") -> tuple[str, bytes]:
-    """Return digest and bytes of an image that holds no database. Its log claims to be encrypted with `key_id`."""
+    """Return the digest and the bytes of a dummy initial page image, which contains no database.
+
+    With `key_id`, the header declares the embedded log to be encrypted with that data key, although it is only zeros.
+    """
     description = ImageDescription(
         system_identifier=secrets.randbits(63),
         major="15",

@@ -228,7 +228,7 @@ class StorageNodes(LoopbackCluster):
         return replace(self.config, generation=Generation(self.config.generation + 1), joining=None)
 
     def known(self, number: int) -> Member:
-        """Return the member of that number, also one that is not in the configuration any more."""
+        """Return the `Member` of test node `number`, even if that node has left the volume's configuration."""
         return self._known[number]
 
     async def status(self, number: int) -> StorageStatus:

@@ -16,7 +16,8 @@ LONGEST_S: Final = DEFAULT_LEASE_S / 20  # so that the lease holds with a tenth 
 async def measure_stall(work: Awaitable[T]) -> tuple[T, float]:
     """Return the result of `work`, and the longest stall of the event loop meanwhile, in seconds.
 
-    A stall counts only as far as this process has used CPU time during it. So other processes cannot prolong it.
+    Each stall is capped at the CPU time that this process used during it, so load from other processes does not inflate
+    the result.
     """
     running = asyncio.ensure_future(work)
     longest_s = 0.0

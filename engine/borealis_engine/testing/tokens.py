@@ -1,4 +1,4 @@
-"""Makers of tokens for tests: a key that signs JSON web tokens, a small OIDC issuer, and an SDK's token for RDS."""
+"""Creates authentication tokens for tests: signed JSON web tokens, with a fake OIDC issuer, and RDS IAM tokens."""
 
 import json
 import secrets

@@ -53,7 +53,11 @@ def shrink(failed: Outcome) -> Outcome:
 
 
 def _smaller(failed: Outcome) -> Iterator[Plan]:
-    """Yield plans without a half, a quarter and so on of the faults that happened, and plans that end earlier."""
+    """Yield simpler variants of a failed simulation run, to find a smaller one that still fails.
+
+    The first variants omit all faults, then each half of them, each quarter, and so on. The remaining variants stop
+    injecting faults earlier.
+    """
     plan = failed.plan
     size = len(failed.faults)
     while size > 0:

@@ -1,10 +1,11 @@
 """Uploads the blobs of a page image during its capture, and protects them from garbage collection on the nodes.
 
-A node deletes an unreferenced blob some minutes after its uploader last asked for it, so the stream periodically asks
-for all its blobs. If one is lost nevertheless, the publication fails with BlobsLost.
+A storage node deletes a blob that no page image references some minutes after the uploader last touched it.
+`BlobStream` therefore touches all its blobs periodically. If a blob is lost nevertheless, publishing the image fails
+with BlobsLost.
 
-Invariant: an upload ends only once two zones have the blob, and the third one has it too unless its node has failed.
-That node fetches the blob from the others once it knows the manifest.
+Invariant: an upload finishes only once the blob is stored in all three zones, or in two if its node in the third zone
+has failed. The failed node fetches the blob from its peers later, once it has the image's manifest.
 """
 
 import asyncio

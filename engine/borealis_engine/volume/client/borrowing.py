@@ -116,9 +116,10 @@ class Borrower:
             self._keep_failures(())
 
     async def _release(self, backup: BlobStore) -> None:
-        """Remove the pin in the source's backup, unless it is needed again.
+        """Unpin the page image in the backup that this cluster was restored from, now that its blobs are copied.
 
-        If this writer exits first, the pin expires.
+        Retry on errors, but stop if the volume depends on the backup again. If this writer exits before it succeeds,
+        the pin expires by itself.
         """
         self._keep_failures(())
         while not self._members.config.borrows:
@@ -164,9 +165,10 @@ class Borrower:
                 streams.create_task(copy_in_turn())
 
     def _with_retries(self, blobs: Collection[str]) -> Iterator[str]:
-        """Yield each blob to copy, and periodically yield again the blobs whose copy has failed.
+        """Yield the name of each blob to copy from the source, interleaved with retries of the copies that failed.
 
-        Retries are RETRY_S seconds apart. A round of retries stops after as many failures as there are parallel copies.
+        A round of retries starts every RETRY_S seconds. It ends early once STREAMS (the number of parallel copies) of
+        the retried blobs have not succeeded.
         """
         due = time.monotonic() + RETRY_S
         for blob in blobs:

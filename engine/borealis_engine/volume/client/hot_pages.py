@@ -1,7 +1,8 @@
 """Stores the list of hot pages on the storage nodes, so that the next instance can prewarm its buffers.
 
-Any node's copy will do. These functions never raise: without a list, an instance merely starts with cold buffers. Each
-request has a connection of its own: a node of an older release closes it, and must not count as one that failed.
+The list may be read from any one node. These functions never raise: without a list, an instance merely starts with cold
+buffers. Each request opens its own connection, because a node of an older release closes the connection on this
+request, and the connection pool would then mark that node as failed.
 
 The list of an encrypted volume is encrypted too, because it shows which relations there are and which parts of them are
 used.

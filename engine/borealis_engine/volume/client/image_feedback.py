@@ -30,9 +30,9 @@ async def exchange_image_feedback(connections: Connections, told: ImageFeedback)
 
 
 async def tell_member(connections: Connections, number: int, told: ImageFeedback) -> ImageFeedback | None:
-    """Send a report to the member at index `number` (modulo their count).
+    """Send the writer's or the materializer's state to one member, and return the member's merged view of both.
 
-    Return its answer, or None if it does not respond.
+    `number` is the member's index, modulo the number of members. Return None if the member does not respond.
     """
     members = connections.config.members
     return await _tell(connections, members[number % len(members)], told, ANSWER_S)

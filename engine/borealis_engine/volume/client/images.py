@@ -291,7 +291,10 @@ class ImageClient:
             await backoff.wait()
 
     async def _ask_briefly(self, blob: str, ask: Ask[T]) -> T | None:
-        """Try the storage nodes once before the backup is read, unless they recently lacked the blob."""
+        """Make one quick attempt to read a blob from the storage nodes. None means that the backup must be read.
+
+        The attempt is skipped if a recent one for the same blob has failed.
+        """
         async with self._slots:
             if self._is_stored(blob):
                 return None

@@ -1,6 +1,9 @@
-"""The performance history on the members of the volume. No quorum is involved: the highest version of a chunk wins.
+"""Stores the database's performance history in chunks on the volume's members, and reads it back.
 
-Invariant: a chunk of an encrypted volume is encrypted, and bound to its name, before it leaves the instance.
+No quorum is involved. If members hold different versions of a chunk, the highest version is used.
+
+Invariant: on an encrypted volume, a chunk is encrypted before it leaves the instance, and can be decrypted only under
+its own name.
 """
 
 import asyncio

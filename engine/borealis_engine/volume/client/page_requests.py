@@ -58,7 +58,7 @@ async def verify_blob(conversation: Conversation, blob: str) -> None:
 async def put_blob(conversation: Conversation, blob: str, size: int, read: Callable[[int], Awaitable[bytes]]) -> None:
     """Upload a blob of `size` bytes. The node has it durably when this returns.
 
-    `read` returns some bytes from an offset on, and is called for the next ones once the node has accepted them.
+    `read(offset)` returns the next chunk of the blob. It is called again only after that chunk has been sent.
     """
     offset = 0
     while offset < size and conversation.open:  # an early answer means that the node has the blob, or refuses it

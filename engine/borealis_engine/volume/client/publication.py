@@ -1,9 +1,11 @@
-"""Makes a new page image durable (decision 036).
+"""Uploads a new page image to the storage nodes, and commits it (decision 036).
 
-Its blobs go to their assigned nodes, and its manifest and new shards go to every storage node. Once nothing is missing,
-the members record that the image is complete. Every step may be repeated, and a publisher keeps nothing but the files
-of its blobs. So it may die at any moment, and two concurrent publishers do no harm. Invariant: an image is called
-complete only once two zones have all its blobs, and the third one has them too unless nodes there make no progress.
+Each blob goes to its assigned nodes. The manifest and any new shards go to every storage node. Once nothing is missing,
+the members record that the image is complete. Every step is idempotent, and the publishing process has no state other
+than the blobs' files. So it may crash at any moment, and two concurrent publishers do no harm.
+
+Invariant: an image is marked complete only once all three zones have all its blobs, or two zones if the uploads to the
+third make no progress.
 """
 
 import asyncio

@@ -11,8 +11,8 @@ def find_attachable(lists: Iterable[ImageList], lent: Collection[str] = ()) -> l
     """Return the distinct page images that any node lists as complete and whose log is still retained.
 
     An image that was completed late may need log that has already been dropped, and is then omitted. The images in
-    `lent` are exempt from that check, because clones read only their pages. An image with epoch 0 belongs to a Snapshot
-    and has no position in the volume's log.
+    `lent` are exempt from that check, because clones read only their pages. Any other image with epoch 0 is omitted
+    too: it belongs to a Snapshot, and has no position in the volume's log.
     """
     lists = list(lists)
     floor = max((each.floor for each in lists), default=NOWHERE)

@@ -1,9 +1,9 @@
 """How members and instances learn a newer configuration from each other, and which members a configuration excludes.
 
-This works without the Kubernetes API. A message of another generation is refused, and the refusal carries the whole
-configuration. The side that knows the older one adopts the newer one if it is well-formed and may follow the older one,
-or if two peers report the same (decision 018). A member that the configuration no longer names is retired: it
-refuses all requests.
+This works without the Kubernetes API. A node refuses a message that was sent under a different configuration
+generation, and attaches its whole configuration to the refusal. The outdated side adopts a well-formed newer
+configuration if that is a valid direct successor of its own, or if two peers have reported it (decision 018). A member
+that the configuration no longer names is retired: it refuses all requests.
 """
 
 from typing import Final, TypeAlias

@@ -109,9 +109,10 @@ class StoreImage:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServeLog:
-    """Send the log [start, upto) as `LogData`.
+    """An instruction to send the log [start, upto) on `conn`, as a sequence of `LogData` messages.
 
-    Ask `Node.serves(epoch)` after reading each piece. If it returns False, close `conn` instead of sending the piece.
+    The log may be truncated meanwhile, so the I/O layer must call `Node.serves(epoch)` after reading each piece. If
+    that returns False, it must close `conn` instead of sending the piece.
     """
 
     conn: Conn
@@ -144,7 +145,10 @@ class ServeImage:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AnswerPages:
-    """Answer a request for page images or blobs on `conn`. The core has only checked that the node is in service."""
+    """An instruction to the I/O layer to answer a client's `request` for page images or blobs on `conn`.
+
+    The state machine has not validated the request. It has only checked that the storage node is in service.
+    """
 
     conn: Conn
     request: PageRequest
@@ -180,7 +184,7 @@ class Truncated:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OutOfService:
-    """The node is out of service and refuses all requests from now on. The shell reports `reason`."""
+    """A notification that the storage node refuses all requests from now on. The I/O layer reports the `reason`."""
 
     reason: str
 
@@ -218,9 +222,9 @@ class Reconnect:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Waiting:
-    """A round of the campaign failed for `reason`. The next one starts automatically at `until`.
+    """A notification that an election round failed for `reason`. The next round starts automatically at `until`.
 
-    `outlived` means that the volume has a live leader other than the one presumed dead, so the campaign is pointless.
+    `outlived` means that further rounds are pointless, because the volume turns out to have a live leader.
     """
 
     reason: str

@@ -18,7 +18,7 @@ STRANDED: Final = "stranded:"  # name prefix of a backtrack that abandoned log w
 
 
 def held(history: History, flush: Lsn) -> History:
-    """Return the entries of `history` whose start has been reached by a log that ends at `flush`."""
+    """Return the epoch `history` without the epochs that start after `flush`, the end LSN of a node's log."""
     if not history or history[-1].start <= flush:
         return history
     return tuple(entry for entry in history if entry.start <= flush)

@@ -20,9 +20,9 @@ _START: Final = attrgetter("start")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Spared:
-    """How many of the newest history entries survive pruning even if their log was dropped.
+    """The minimum numbers of recent epochs and of recent backtracks that pruning leaves in the epoch history.
 
-    Epochs and backtracks are counted separately, and at least one of each survives.
+    These entries are kept even if their log was dropped. At least one entry of each kind is always kept.
     """
 
     # A backtrack counts the writers since its request, and a reconnecting region looks up its last epoch

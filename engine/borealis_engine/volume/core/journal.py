@@ -72,7 +72,7 @@ class Trimmed:
 
 
 class Logged(NamedTuple):
-    """Log bytes that were appended at `lsn`, the previous end of the log."""
+    """A journal record: the transaction log `data` was appended at `lsn`, the previous end of the node's log."""
 
     lsn: Lsn
     data: bytes
@@ -80,7 +80,7 @@ class Logged(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Committed:
-    """The durable LSN that was announced in `epoch`. It may lie above the end of this node's log."""
+    """A journal record: the leader of `epoch` has announced the durable LSN `lsn`, which may exceed this node's log."""
 
     epoch: Epoch
     lsn: Lsn

@@ -50,12 +50,12 @@ class Office:
         return Epoch(max(rebuilt_after, self.copies.timeline if self.copies else 0))
 
     def name_origin(self, entry: EpochStart, history: History) -> EpochStart:
-        """Return the new leader's epoch `entry`, marked with the origin of its log if it copies another region's log.
+        """Return the history `entry` of a new leader's epoch, adjusted if that leader copies another region's log.
 
-        Such an entry gets the timeline and salt of the source's epoch. The intended source epoch, `copies`, is used
-        only if the local log ends exactly where that epoch begins, because a timeline must begin at the same LSN in all
-        regions. If the election found more or less log than expected, the entry instead continues the timeline of the
-        last local byte.
+        The adjusted entry has the timeline and salt of the source region's epoch, which identify the original writer.
+        They are taken from `self.copies`, the source epoch to be copied next, only if the local log ends exactly where
+        that epoch begins, because a timeline must begin at the same LSN in all regions. Otherwise they are taken from
+        the epoch that wrote the last byte of the local log.
         """
         if self.kind is not LeaderKind.RELAY:
             return entry

@@ -43,15 +43,17 @@ class BacktrackMark:
 class EpochStart:
     """One entry of the epoch history: `epoch` owns the bytes from `start` to the next entry's start.
 
-    The first entry is always epoch 1, the bytes that came with image 0. Only this entry has an `image`, the hex SHA-256
-    of the blob. An epoch with a `backtrack` begins with an image of pages: replay cannot reach it from older ones.
+    The first entry is always epoch 1, the log that is embedded in the initial page image. Only this entry has an
+    `image`, the hex SHA-256 of the blob. An epoch with a `backtrack` begins with its own page image, because replay
+    cannot reach it from earlier epochs.
 
     `salt` distinguishes the epoch from those of the same number in other volumes. An epoch with a `key_id` is
     encrypted, under a key that comes from that data key and the salt. In a plain volume the salt may be empty, which
     means unknown: storage nodes that speak only version 6 of the protocol drop it. So entries compare equal whatever
     their salts.
 
-    With `gap_from`, the epoch ends there, and the epochs from there to the next entry were cut out (decision 132).
+    With `gap_from`, the epoch ends there, and the epochs from there to the next entry were pruned from the history
+    (decision 132).
     """
 
     epoch: Epoch
@@ -94,7 +96,7 @@ class Position:
 
     @property
     def known(self) -> tuple[int, int]:
-        """(epoch, LSN) of the durable LSN that the node knows, comparable with `rank`."""
+        """The highest durable LSN that the node knows, as (announcing epoch, LSN), for comparison with `rank`."""
         return (self.durable_epoch, self.durable)
 
 
@@ -172,8 +174,9 @@ class Append(NamedTuple):
 class Resign:
     """The candidate or leader `owner` resigns `epoch`, so that the next election need not wait for its lease.
 
-    It names the owner because other nodes may have promised the same epoch to a rival. `void` means that the epoch was
-    never begun anywhere and never will be. Then the node may withdraw its promise as if it had never given it.
+    The message names `owner` because some nodes may have promised the same epoch to a different candidate. `void` means
+    that the epoch was never begun anywhere and never will be. Then the node may withdraw its promise as if it had never
+    given it.
     """
 
     epoch: Epoch
@@ -243,13 +246,13 @@ class GetImage:
 class Retain:
     """The leader's retention decision: the page images to keep, and the LSN from which to keep log.
 
-    `floor` is an aligned LSN at or below the durable LSN. The node may drop log below `floor`, and each image that is
-    not among `images` and older than the newest of them that is complete here. It drops no log that it needs itself: it
-    has to hold a complete image whose log starts at or above `floor`. `stream` is as in `Append`. There is no answer.
+    `floor` is an aligned LSN at or below the durable LSN. The node may drop log below `floor`, and any unlisted page
+    image that is older than the newest of `images` that it knows to be complete. It drops log only if it has a complete
+    page image that does not need that log. `stream` is as in `Append`. There is no answer.
 
-    `revision` is that of the configuration by which the leader decided. A node that knows a later one ignores the
-    message, since the leader has not seen the later pins. So a pin holds on a node as soon as the node knows it,
-    whatever an old or a new leader knows.
+    `revision` is the configuration revision on which the leader based its decision. A node with a later revision
+    ignores the message, because the leader may have missed new retention pins. So a pin takes effect on a node as soon
+    as the node knows it, even if the leader does not.
     """
 
     epoch: Epoch
@@ -324,10 +327,11 @@ class ListImages:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HotPages:
-    """The pages that the writer has in its buffers, so that the next instance fetches them first.
+    """A message with the list of pages in the writer's buffer cache, which the next instance fetches first.
 
-    The node keeps the last list that is not empty, and answers with what it keeps. So an instance that asks for the
-    list sends an empty one. It is only a hint: nothing depends on it, and nobody waits for it.
+    A storage node stores the last nonempty list that it received, and always answers with its stored list. To read the
+    list, an instance therefore sends an empty one. The list is only a hint: correctness does not depend on it, and
+    nothing waits for it.
     """
 
     pages: str = ""  # `postgres.hot_pages` writes and reads it

@@ -1,10 +1,10 @@
-"""Quorum arithmetic: four of six members write, and four of six elect. No other module counts members.
+"""Quorum arithmetic: a write and an election each need four of the six members. No other module counts members.
 
-Any two sets of four of six share a member, so an epoch is promised to only one candidate; three would not do. While a
-member is replaced, the joint configuration has two sixes, the old and the new, and asks for four of each. So its
-decisions share a member with every decision of the configuration before it and of the one after it.
+Any two sets of four members overlap, so only one candidate can win an epoch. Sets of three need not overlap. During a
+member replacement, the joint configuration has two voting sets, the old and the new six members, and a quorum needs
+four of each. Such a quorum overlaps every quorum of the preceding and of the following configuration.
 
-A development volume has fewer members, of which a majority decides. They are called a six all the same.
+The code calls a voting set a "six", even in a development volume, which has fewer members and needs a majority of them.
 """
 
 from collections.abc import Collection, Iterable, Mapping

@@ -132,8 +132,9 @@ def plan_retention(
 def _demand_first_log(candidates: Sequence[_Candidate], attaching: set[str], *, is_previous: bool) -> list[_Demand]:
     """Return a requirement to keep the initial page image and its log if they are still needed, or an empty list.
 
-    The initial image has no manifest name by which it could be pinned. A replica that needs its log pins the next image
-    instead, so a pin on that image keeps both.
+    They are needed if a newer image has only just superseded the initial one (`is_previous`), or if an attaching
+    replica has pinned the second-oldest page image. Pins refer to manifests, and the initial image has none, so a
+    replica that needs its log pins the next image instead.
     """
     if len(candidates) < 2 or candidates[-1].name:
         return []
@@ -152,7 +153,10 @@ def _choose_kept(candidates: Sequence[_Candidate], demands: Sequence[_Demand]) -
 
 
 def _may_be_old(config: VolumeConfig, lists: Mapping[MemberId, ImageList]) -> bool:
-    """Return whether a write quorum may know a later configuration."""
+    """Return whether `config` may be outdated, and so may lack a retention pin.
+
+    That is the case if the members that reported a later revision, plus those that did not answer, form a quorum.
+    """
     silent = {member.id for member in config.everyone} - lists.keys()
     later = {member for member, each in lists.items() if each.revision > config.revision}
     return any(elects((six,), later | silent) for six in sixes(config))

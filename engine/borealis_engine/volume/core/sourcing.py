@@ -1,8 +1,10 @@
 """Splits the fetch of a missing log range among several members, and reassembles their answers in order.
 
-Any member may be asked. A read is bound to the leader's epoch, so all members that answer hold the same bytes; one that
-holds less sends less. Invariants: bytes come out in order and each once. At most `ahead` bytes above them are requested
-or buffered, so the memory is bounded. What one donor did not send is requested from another.
+Any member may be asked. Each request names the leader's epoch, so all members that serve it hold the same bytes. If a
+member sends only part of a range, the rest is requested from another member.
+
+Invariants: each byte is delivered once, in LSN order. At most `ahead` bytes beyond the delivered log are requested or
+buffered, which bounds the memory use.
 """
 
 from collections.abc import Sequence

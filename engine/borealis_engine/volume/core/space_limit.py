@@ -64,7 +64,7 @@ class SpaceLimit:
         return max(0, self.upto - self._pipe.held.flush)
 
     def refuses(self, start: Lsn, upto: int, *, first: Lsn) -> bool:
-        """Return whether an epoch that starts at `start`, with log up to `upto`, exceeds the free disk space.
+        """Return whether the node lacks the disk space to enter an epoch at LSN `start` and store its log up to `upto`.
 
         The node need not store log below `first`. Log below `start` may use the disk's emergency reserve, because other
         members already hold that log, and no leader could be elected if this node refused to catch up with them.

@@ -2,8 +2,9 @@
 
 A storage node's free space has three thresholds. Below the highest one it accepts no private blob. Below the next one
 it deletes private blobs. Only below the lowest one does it refuse page images, and then the log. So by the time that a
-node refuses either, it holds no private blob, except a few for replay. Without those, no instance could start on a full
-volume, and the materializer could not make the page image that frees the log.
+node refuses either, it holds no private blobs, except for a small allowance of pages that log replay has spilled.
+Without that allowance, no instance could start on a full volume, and the materializer could not make the page image
+that frees the log.
 """
 
 import re

@@ -1,10 +1,11 @@
 """Encrypts the log with AES-256-CTR. Each epoch has its own key, and the counter of a byte is its LSN divided by 16.
 
-An LSN is a byte position, so the log has no space for nonces or tags. Invariant: no key and counter are used for two
-contents. An epoch never has two contents for one LSN (core.history), and its key comes from a salt that is drawn for
-it alone. The epoch's number would not do: clones and rival candidates for image 0 use the same numbers.
+An LSN is a byte position, so the log has no space for nonces or tags. Invariant: a key and counter pair never encrypts
+two different plaintexts. An epoch never has two different bytes at one LSN (core.history), and its key is derived from
+its own random salt. The epoch number could not replace the salt, because clones, and candidates that compete to
+initialize a volume, use the same numbers.
 
-Encrypting and decrypting are the same operation. It hides the log, and does not prove that nobody has changed it.
+Encryption and decryption are the same operation. The cipher provides confidentiality, but does not detect tampering.
 """
 
 import secrets

@@ -84,7 +84,7 @@ class KeyRing:
         return _derive(self._keys[key_id], purpose, salt)
 
     def seal(self, purpose: str, plain: bytes) -> bytes:
-        """Encrypt and authenticate under a key that is derived for this one call."""
+        """Encrypt and authenticate `plain` with a single-use key, which is derived from `purpose` and a random salt."""
         salt = os.urandom(_SALT_BYTES)
         head = _MAGIC + self.current_id + salt
         return head + AESGCM(self.derive(purpose, salt)).encrypt(_NONCE, plain, head)

@@ -1,9 +1,9 @@
-"""The native library: the fast paths of commits and page reads in C, and their TLS. Loaded if it was built.
+"""Loads the optional native library, which implements the fast paths of commits and page reads, with TLS, in C.
 
-Everything here has a counterpart in Python that does the same. That one is used where the library is missing (no
-compiler when the project was installed), where it was built from other sources than these, or
-where BOREALIS_NATIVE=off says so. The library is called through ctypes, which releases the interpreter's lock.
-`fastpath.h` says what each function does, `layout` what memory both sides share.
+Everything in the library has a Python equivalent. Python is used if the library is missing (there was no compiler at
+installation), if it was built from different sources, or if BOREALIS_NATIVE=off is set. The library is called through
+ctypes, which releases the GIL. `fastpath.h` documents its functions, and `layout` defines the structures that it shares
+with Python.
 """
 
 import ctypes

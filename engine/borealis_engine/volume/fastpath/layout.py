@@ -1,9 +1,9 @@
-"""The memory that Python and the native library share: the one source of its structures and limits.
+"""Defines the structures and limits that Python and the native C library share.
 
-Python takes the structures from here as they are. C takes them from `layout.h`, which `build` renders from here
-(tools/fastpath_header.py) with an assertion for the size of each structure and the offset of each field, so a compiler
-that lays them out otherwise refuses. The library says which layout it was compiled with (`digest`), and is not loaded
-if that is another one. A field or a limit is added here and nowhere else.
+Python uses these definitions directly. C gets them from `layout.h`, which the build generates from this module
+(tools/fastpath_header.py). That header asserts each structure's size and each field's offset, so compilation fails if
+the compiler lays them out differently. The library reports the `digest` of the layout that it was compiled with, and is
+not loaded if that digest differs. Add a field or a limit only in this module.
 """
 
 import ctypes

@@ -1,6 +1,7 @@
-"""`vault://MOUNT/KEY`: a key of the transit engine of Vault or OpenBao.
+"""Supports KMS keys of the form `vault://MOUNT/KEY`, in the transit secrets engine of Vault or OpenBao.
 
-Wrapping keys come from `datakey`. Unlike `encrypt`, it never creates a key whose name was mistyped.
+Wrapping keys are generated with Vault's `datakey` endpoint. The `encrypt` endpoint is avoided, because it would create
+a new transit key if the key's name was mistyped.
 """
 
 import base64

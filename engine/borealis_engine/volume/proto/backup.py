@@ -1,7 +1,7 @@
-"""The objects of a backup: parts of the log, the histories of epochs, and what an image consists of.
+"""The formats of the objects in a backup: log segments, epoch histories, and descriptions of page images.
 
-Each object is written once and never changed. Their names say where in the log they belong, so a listing is enough to
-find out what can be restored.
+Each object is written once and never changed. Its name encodes its position in the log, so a listing of the object
+store is enough to find out what can be restored.
 """
 
 import json
@@ -41,7 +41,7 @@ class LogSeal(Protocol):
     """The part of `encryption.ring.KeyRing` that encrypts and decrypts a backup's log segments."""
 
     def seal(self, purpose: str, plain: bytes) -> bytes:
-        """Encrypt and authenticate under a key that is derived for this one call."""
+        """Encrypt and authenticate `plain` with a single-use key, which is derived from `purpose` and a random salt."""
 
     def open(self, purpose: str, sealed: bytes) -> bytes:
         """Decrypt and authenticate data that `seal` encrypted for the same purpose."""
@@ -72,7 +72,7 @@ class LogSpan:
 
     @classmethod
     def parse(cls, name: str) -> "LogSpan":
-        """Parse `name`. Raise ObjectMalformed for anything else."""
+        """Parse the LSN range from a log segment's object name. Raise ObjectMalformed if the name is invalid."""
         try:
             start, end = (Lsn(int(each, 16)) for each in name.rpartition("/")[2].split("-"))
         except ValueError as error:
@@ -109,7 +109,10 @@ class BackupImage(Extensible):
 
     @property
     def places(self) -> set[str]:
-        """The object names of the image's blob indexes, and of the blobs that its manifest lists directly."""
+        """The names of the backup objects that this page image references directly.
+
+        These are the blobs that its manifest itself lists, and the index objects that locate all its other blobs.
+        """
         return {*map(self.place, self.blobs), *self.indexes}
 
     def place(self, blob: str) -> str:

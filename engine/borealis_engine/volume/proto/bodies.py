@@ -1,7 +1,8 @@
 """Bodies of the log protocol's frames: one table that says how each message of core.messages is laid out.
 
 Fields of fixed size come first, then strings and histories, then raw data to the end of the body. Encoding never copies
-the data. The table is the format: a row never changes, and a new one names the version of the protocol that adds it.
+the data. The table defines the wire format, so an existing row must never change, and a new row must state the protocol
+version that introduces it.
 """
 
 import struct

@@ -1,8 +1,9 @@
 """Encodes in stored objects which SQL engine and version wrote a page image or a backup.
 
-Invariant: an object of PostgreSQL has the keys that the first release wrote, and no other, because older pods refuse
-unknown ones. So it has no `engine`, its `major` is a number, and some keys have PostgreSQL's names. An object of
-another engine has `engine` as a required key (`contract.formats`), so a release that does not know the key refuses it.
+Invariant: for PostgreSQL, a JSON object has exactly the fields that the first release wrote, because older pods reject
+unknown fields. So it has no `engine` field, its `major` is a number, and some field names are specific to PostgreSQL.
+For any other SQL engine, `engine` is marked as a required field (`contract.formats`), so a release that does not know
+the field rejects the object.
 """
 
 from collections.abc import Mapping
@@ -30,7 +31,7 @@ class Tagged(Protocol):
 
 
 def describe_engine(engine: str, major: str) -> str:
-    """Return an engine and its version for people: `PostgreSQL 17`."""
+    """Return the display name of an SQL engine and its major version, such as `PostgreSQL 17`."""
     return f"{ENGINES[engine].title if engine in ENGINES else engine} {major}"
 
 

@@ -102,7 +102,11 @@ def render_stored_history(history: History, name: str, render: Callable[[History
 
 
 def parse_stored_history(raw: Mapping[str, Any], name: str, parse: Callable[[Any], History]) -> History:
-    """Parse `render_stored_history`. Raise KeyError, TypeError or ValueError, such as FormatTooNew."""
+    """Parse an epoch history from the JSON fields that `render_stored_history` wrote.
+
+    `parse` reads the legacy field `name`. Raise KeyError, TypeError or ValueError (such as FormatTooNew) if the fields
+    cannot be parsed.
+    """
     if "entries" in raw:
         return tuple(parse_value(EpochStart, each) for each in raw["entries"])
     history = parse(raw[name])

@@ -2,10 +2,10 @@
 
 An image is immutable. Its content lies in blobs, files on storage nodes that are named by their SHA-256. A blob holds
 many *pieces*, each with a checksum of its own, so that one piece can be read and verified alone. The manifest is a blob
-as well, and names all others: itself (*inline*), or in format 2 also through `proto.shards`. Storage nodes do not read
-the tree, which is for instances and people.
+as well, and lists all other blobs of the image, either directly (*inline*) or, in format 2, through shared lists
+(`proto.shards`). Storage nodes do not read the file tree, which is only for instances and for inspection.
 
-The manifest of an encrypted image is readable too. Checksums and names are those of the ciphertext.
+The manifest is never encrypted. In an encrypted image, checksums and blob names are computed from the ciphertext.
 """
 
 import json

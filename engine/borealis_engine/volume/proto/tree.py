@@ -1,16 +1,17 @@
-"""The file tree of an image: buckets of files, and for each file its extents with their layers.
+"""The file tree of a page image, which lists the database files and records where their pages are stored.
 
-This module has the geometry of both formats, and the texts of format 1. `proto.tree_nodes` has those of format 2.
+This module has the structure that both image formats share, and the serialization of format 1. `proto.tree_nodes`
+serializes format 2.
 
-A file belongs to the bucket that a hash of its path names, and the manifest has one piece for each bucket. A small
-file, of one extent, stands in its bucket with its layers. A larger one has a piece of its own that lists its extents.
-So an image in which one page changed has one new layer, one new list, one new bucket and a new manifest.
+A file is divided into extents of `EXTENT` bytes. An extent's pages are stored in *layers*, oldest first, and the newest
+layer that contains a page has its current version. Invariant: each page of a file is in some layer. The parser rejects
+a tree that lacks a page, because an SQL engine would accept a page of zeros as valid.
 
-An extent is a stretch of `EXTENT` bytes of a file. Its *layers* have its pages, the oldest first. A page is that of the
-newest layer that has it. Invariant: each page of a file is in some layer. Parsing refuses anything else, because a page
-of zeros would be valid to an SQL engine.
+Files are assigned to buckets by a hash of their paths, and the manifest references one piece of a blob for each bucket.
+The layers of a file with one extent are listed in its bucket. A larger file's extents are listed in a separate piece.
+So an image in which one page changed has one new layer, one new extent list, one new bucket and a new manifest.
 
-A blob's name is known only when it is complete. So what is written into a blob names that blob by an empty string.
+A blob's name is known only once the blob is complete, so data inside a blob refers to that blob by an empty string.
 """
 
 import json
@@ -119,7 +120,7 @@ def name_entry(file: FileEntry, names: Mapping[str, str]) -> FileEntry:
 
 
 def render_bucket(bucket: Bucket, home: str) -> bytes:
-    """Return the bytes of a bucket that is to be written into the blob `home`."""
+    """Serialize one hash bucket of a page image's file listing. `home` names the blob that will store the result."""
     blobs = _Blobs([home])
     return _pack(
         {
@@ -161,14 +162,14 @@ def parse_bucket(data: bytes, home: str) -> Bucket:
 
 
 def render_extents(extents: Iterable[Extent], home: str) -> bytes:
-    """Return the bytes of a list of extents that is to be written into the blob `home`."""
+    """Serialize the page locations of a large file, extent by extent. `home` names the blob that will store them."""
     blobs = _Blobs([home])
     listed = [[_render_layer(layer, blobs) for layer in extent] for extent in extents]
     return _pack({"extents": listed, "blobs": blobs.others})
 
 
 def parse_extents(data: bytes, file: LargeFile) -> tuple[Extent, ...]:
-    """Parse the content of the piece `file.extents`. Raise ManifestMalformed if it is anything else."""
+    """Parse a large file's list of extents, as written by `render_extents`. Raise ManifestMalformed if invalid."""
     with refusing(f"list of extents of {file.path}"):
         raw = _unpack(data, "extents", "blobs")
         blobs = [file.extents.blob, *raw["blobs"]]

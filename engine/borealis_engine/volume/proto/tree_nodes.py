@@ -1,10 +1,10 @@
-"""The nodes of a file tree of format 2, and the records in them (docs/reference/formats.md).
+"""Serializes the nodes of a page image's file tree in format 2, and the records in them (docs/reference/formats.md).
 
-A node is a compressed list of byte strings. Each record spells out the blobs to which it refers, so it can be copied
-into another node without being parsed. Compression removes the repetitions.
+A tree node is a compressed list of byte strings. Each record contains the full names of the blobs to which it refers,
+so it can be copied into another node without being parsed. Compression removes the repeated names.
 
 A blob's name is known only when the blob is complete. A node therefore refers to its own blob by a random provisional
-name, which stands at its beginning, and which the reader replaces.
+name. That name is stored at the start of the node, and the parser replaces it with the real one.
 """
 
 import struct

@@ -96,7 +96,7 @@ class Channel(asyncio.Protocol):
         return self._decoder.agreed
 
     def answered(self, envelopes: Sequence[Envelope]) -> None:
-        """Deliver acks that the native transport has already parsed to the receiver."""
+        """Pass a storage node's acknowledgements, already parsed by the C library, to this channel's receiver."""
         for envelope in envelopes:
             if not self._opened or self._reason:
                 return

@@ -53,9 +53,10 @@ class LogTail:
         self._library.tail_publish(self.pointer, self._version, 0)
 
     def add_feed(self, conn: Conn, sent: Lsn, durable: Lsn, pause: float) -> layout.TailFeed:
-        """Register a log stream whose reader already knows the current history and `durable`.
+        """Register a reader's log stream, so that the C library can continue it from the LSN `sent`.
 
-        The library buffers log only while a stream is registered.
+        The reader must already have received the current epoch history and the durable LSN `durable`. The library
+        buffers log only while at least one stream is registered.
         """
         generation = self._node.config.generation
         member = identity(self._node.member)

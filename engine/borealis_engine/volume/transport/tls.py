@@ -1,10 +1,11 @@
 """Mutual TLS under the cluster's own CA. A peer's identity comes only from its certificate.
 
-Invariant: no byte of a peer is processed before its chain ended at the cluster's CA and its SAN URI named this
-cluster and a role that is allowed on this port. Host names are not checked: pods have addresses only.
+Invariant: no data from a peer is processed until its certificate chain has been verified against the cluster's CA. The
+certificate's SAN URI must also name this cluster, and a role that is allowed on this port. Host names are not checked,
+because pods have only IP addresses.
 
-Certificates are renewed while the process runs. Each new connection uses the files as they were at most LOOK_S ago, and
-open connections stay. Files that cannot be used leave the last good ones in force.
+Certificates are renewed while the process runs. New connections use changed files after at most LOOK_S seconds, and
+existing connections stay open. If the new files are invalid, the last valid certificates remain in use.
 """
 
 import logging

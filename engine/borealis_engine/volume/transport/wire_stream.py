@@ -54,8 +54,8 @@ class WireStream(Stream):
     def receive(self) -> bytes:
         """Block until data arrives that the C library does not handle itself, and return that data.
 
-        Return b"" to signal that an append which the library was still writing when Python took over has now finished
-        or failed.
+        The result b"" does not mean end of file. It means that Python took over the node while the library was writing
+        an append to disk, and that this write has now finished or failed.
         """
         if not self._reason:
             match code := self._wait():

@@ -37,7 +37,10 @@ class FetchingNode(Protocol):
         """All members by id, this one included."""
 
     def input(self, give: Callable[..., None], *args: object) -> None:
-        """Deliver an input by calling `give`, unless the node is down, and execute the resulting effects."""
+        """Call `give(*args)` to pass an event to the node's state machine, then execute the actions that it requests.
+
+        Do nothing if the simulated node is down.
+        """
 
     def scrub(self) -> None:
         """Find damaged data, and start its repair."""

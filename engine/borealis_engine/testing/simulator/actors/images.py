@@ -57,7 +57,7 @@ class KnownImages:
         self._node.life.after(LEARN_S * self._node.random.random(), self._learn)
 
     def answer(self, request: m.Publish | m.ListImages) -> m.Message:
-        """Answer a request about images."""
+        """Handle a request to register a page image on this simulated node, or to list its page images."""
         match request:
             case m.Publish(manifest=manifest, complete=complete):
                 if self._is_outdated(manifest):

@@ -52,7 +52,7 @@ class SimulatedMaker(SimulatedReader):
         self._world.after(self.pause, self._capture)
 
     def _publish(self, image: str, complete: bool) -> None:
-        """Send an image to all nodes, or tell them that it is complete."""
+        """Upload a page image to all reachable storage nodes or, with `complete`, mark it as complete on them."""
         if image not in self._stored:
             return
         for member in self._config.everyone:

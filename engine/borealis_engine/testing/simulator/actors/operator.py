@@ -149,7 +149,7 @@ class SimulatedOperator:
 
     @property
     def settled(self) -> bool:
-        """Whether six live members are there and none is joining."""
+        """Whether the membership is stable: no member is permanently lost, and no new member is joining."""
         return self.config.joining is None and not any(map(self._is_lost, self.config.members))
 
     # --- reconciliation -------------------------------------------------------------------------------------------

@@ -20,7 +20,7 @@ FEED_S: Final = 0.01  # seconds between two pieces of a feed that is behind
 
 @dataclass(slots=True)
 class Subscription:
-    """A reader's subscription. `at` is the end of the log that it was sent."""
+    """A simulated node's log stream to one reader. `at` is the LSN up to which log has been sent."""
 
     link: Link
     at: Lsn

@@ -210,7 +210,7 @@ class SimulatedNode:
             self._drain()
 
     def _receive(self, link: Link, envelope: m.Envelope) -> None:
-        """Pass a message to the node. The leader's next append takes the fast path, as on a real storage node."""
+        """Pass a message to the node's state machine. Log appends try the fast path first, as on a real node."""
         node = self.node
         generation, _, recipient, append = envelope
         known = generation == node.config.generation and recipient == self.id
@@ -249,7 +249,10 @@ class SimulatedNode:
     # --- effects ---------------------------------------------------------------------------
 
     def input(self, give: Callable[..., None], *args: object) -> None:
-        """Deliver an input by calling `give`, unless the node is down, and execute the resulting effects."""
+        """Call `give(*args)` to pass an event to the node's state machine, then execute the actions that it requests.
+
+        Do nothing if the simulated node is down.
+        """
         if self.up:
             give(*args)
             self._drain()

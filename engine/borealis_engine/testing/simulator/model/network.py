@@ -27,7 +27,7 @@ class ServerEnd(Protocol):
 
 
 class ClientEnd(Protocol):
-    """The other end of a connection: an instance, a reader or another node."""
+    """The client side of a simulated connection to a storage node: an instance, a reader or another node."""
 
     name: str
 

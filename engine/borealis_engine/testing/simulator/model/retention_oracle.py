@@ -1,7 +1,8 @@
 """Checks the retention invariant: a committed page image, and all log after it, are always retained.
 
-Whenever a disk drops log or an image, the rule must still hold for the end of the acknowledged log, and for each pin in
-force: some image at or below it is known as complete, and every byte from the start of its log on is on four disks.
+Whenever a simulated disk drops log or a page image, the end of the acknowledged log and every actively pinned LSN must
+remain restorable. An LSN is restorable if a page image at or below it is known to be complete, and four disks hold each
+byte of log that replay from the image needs.
 """
 
 from collections.abc import Callable, Mapping
@@ -51,9 +52,10 @@ class RetentionOracle:
         self._counted |= {name for name, count in holders.items() if count >= self._quorum}
 
     def trimmed(self, name: str, disk: KeepingDisk, *, is_cut: bool) -> None:
-        """Check a disk that has dropped old log. Its known durable LSN must be at least the new retention floor.
+        """Check that a simulated disk was allowed to drop its log below the new retention floor.
 
-        It must also hold a page image that replaces the log, unless that log's epoch was pruned (`is_cut`).
+        The durable LSN recorded on the disk must be at least that floor. The disk must also know a complete page image
+        that makes the dropped log unnecessary, unless the log's epoch was pruned from the epoch history (`is_cut`).
         """
         state = disk.state
         images = disk.images_known

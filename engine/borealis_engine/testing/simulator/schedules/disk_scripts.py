@@ -47,9 +47,10 @@ def _unreadable_images(scene: Scene) -> None:
 
 
 def _forgotten_log(scene: Scene) -> None:
-    """Four members lose log that writer A committed, which is more than the volume promises to survive.
+    """Stage an election after four members have silently lost log that writer A committed.
 
-    A fifth member knows of those commits, and refuses candidate B.
+    That is more damage than the volume promises to survive. A fifth member still knows of the lost commits, and refuses
+    to accept candidate B as the leader.
     """
     world = scene.world
     a, b = calm(scene)
@@ -150,9 +151,9 @@ def _log_damaged_everywhere(scene: Scene) -> None:
 
 
 def _damaged_configurations(scene: Scene) -> None:
-    """Stage the loss of the new configuration on a replaced member and three others, after the replacement.
+    """Stage an election by a candidate, B, that still has the configuration from before a member replacement.
 
-    Candidate B has never received that configuration either.
+    B can reach only the replaced member and three other members, whose stored configurations are all corrupt.
     """
     world = scene.world
     a, b = calm(scene)

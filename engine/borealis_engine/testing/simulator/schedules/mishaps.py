@@ -20,7 +20,7 @@ class Mishaps:
         self._operator.replace(lost=True)
 
     def drain(self) -> None:
-        """Replace a node that is alive, and stays alive."""
+        """Start a planned replacement of a storage node, without crashing that node or destroying its disk."""
         self._operator.replace(lost=False)
 
     def grow(self) -> None:

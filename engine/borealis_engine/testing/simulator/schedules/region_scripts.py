@@ -19,7 +19,10 @@ def _calm(atlas: Atlas) -> tuple[SimulatedRegion, SimulatedRegion]:
 
 
 def _sleeper(atlas: Atlas) -> None:
-    """An instance misses a switchover, and campaigns with its stale configuration while its region's relay is down."""
+    """Stage an election by an instance that has missed a switchover, and believes that its region is the primary.
+
+    The region's gateway, which should lead the volume now that the region is a secondary, is down at that time.
+    """
     world = atlas.world
     eu, us = _calm(atlas)
     sleeper = eu.mover.instances.pop()

@@ -53,7 +53,10 @@ def _take_turns(scene: Scene, a: SimulatedAgent, b: SimulatedAgent) -> None:
 
 
 def _member_from_before_the_cut(scene: Scene) -> None:
-    """Crash a storage node with log that no other node has. It returns after that log's epoch has been pruned."""
+    """Stage the return of a crashed storage node with uncommitted log from a long-past epoch.
+
+    No other node has that log, and its epoch was pruned from the epoch history while the node was down.
+    """
     world = scene.world
     a, b = _begin(scene)
     others = {(a.name, node.name) for node in scene.nodes[:5]}
@@ -65,7 +68,10 @@ def _member_from_before_the_cut(scene: Scene) -> None:
 
 
 def _log_from_before_the_cut(scene: Scene) -> None:
-    """Stage a storage node that learns of no page image, and so still has all its log when old epochs are pruned."""
+    """Stage a storage node that still holds log of epochs which the leader prunes from the epoch history.
+
+    The node is kept from learning of any page image, so it cannot drop its old log in the usual way.
+    """
     node = scene.nodes[5]
 
     def late(link: Link, message: m.Message) -> float:
@@ -135,7 +141,7 @@ def _late_pin(scene: Scene) -> None:
 
 
 def _late_readers(scene: Scene) -> None:
-    """Readers begin with the first byte of a long log, and most of it is dropped before they have got that far."""
+    """Stage readers that start at the beginning of a long log, most of which retention drops before they read it."""
     world = scene.world
     a, _ = _begin(scene)
     apart = set[tuple[str, str]]()
@@ -148,9 +154,10 @@ def _late_readers(scene: Scene) -> None:
 
 
 def _silent_members(scene: Scene) -> None:
-    """Two of the four members that have a pinned page image are down when writer B first plans the retention.
+    """Stage a new writer, B, that plans retention while it can see only two copies of a Snapshot's page image.
 
-    Members learn of page images only from the materializer.
+    Four members have the pinned image, but two of them are down. The members cannot exchange their image lists in this
+    scenario, so they learn of page images only from the materializer.
     """
     world = scene.world
     a, b = _begin(scene)

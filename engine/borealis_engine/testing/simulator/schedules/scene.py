@@ -40,8 +40,8 @@ class Scene:
     def members(self) -> list[SimulatedNode]:
         """The storage nodes that are able to follow the current leader.
 
-        This excludes a node that voted for a rival in the same epoch. It cannot follow until the next election, even
-        though that rival has crashed.
+        A node is excluded if it has voted in a later epoch, or for a different candidate in the leader's epoch. Such a
+        node rejects the leader until the next election, even if the candidate that it voted for has crashed.
         """
         ids = {member.id for member in self.operator.config.members}
         nodes = [node for node in self.nodes if node.id in ids]

@@ -95,7 +95,11 @@ def _late_promise(scene: Scene) -> None:
 
 
 def _torn_entry(scene: Scene) -> None:
-    """Two nodes lose power while truncating log that leader B superseded. Then candidate C reaches one of them."""
+    """Stage a power failure of two nodes while they truncate writer A's uncommitted log to follow the new leader B.
+
+    The journal write is torn, and B crashes too. A third instance, C, then starts an election that involves those
+    nodes.
+    """
     world = scene.world
     a, b = calm(scene)
     c = scene.agents[2]
@@ -203,7 +207,10 @@ def _other_image(scene: Scene) -> None:
 
 
 def _late_joiner(scene: Scene) -> None:
-    """Replace one of the only four storage nodes that hold writer A's log, and delay that log to the new node."""
+    """Stage a member replacement in which the new node receives the log late.
+
+    The replaced member is one of only four storage nodes that hold the log of the writer, A.
+    """
     world = scene.world
     a, _ = calm(scene)
 

@@ -1,7 +1,8 @@
-"""Finds an end of a volume's log that includes every commit so far, without disturbing its writer.
+"""Finds an LSN that covers every commit acknowledged so far on a volume, without disturbing the volume's writer.
 
-One storage node knows only a lower bound of the durable LSN: it may be partitioned, or the writer may have failed
-before announcing it. But each commit is on four of the six, so one of any three has it in its log.
+One storage node knows only a lower bound of the durable LSN: the node may be partitioned, or the writer may have failed
+before announcing that LSN. But each commit is on four of the six members, so among any three members at least one has
+the commit in its log.
 """
 
 import asyncio

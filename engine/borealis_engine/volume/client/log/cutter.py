@@ -1,8 +1,8 @@
 """Splits the volume's log at record boundaries for one reader. This module does no I/O.
 
-Invariant: a reader gets only whole records at or below the durable LSN, so it never has to be rewound. It gets them
-without a gap, from whichever storage nodes they come. A record may have 1 GB, so the cutter keeps positions rather than
-all bytes.
+Invariant: a reader gets only whole records at or below the durable LSN, so it never has to be rewound. The records are
+contiguous, even if they come from different storage nodes. A record can be 1 GB long, so for very long records only the
+positions are kept in memory.
 """
 
 from dataclasses import dataclass

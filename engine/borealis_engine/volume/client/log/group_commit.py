@@ -1,14 +1,16 @@
-"""Group commit: when the log writer sends waiting log to the volume. Sans-IO.
+"""Group commit: decides when the writer sends pending log to the volume. This module does no I/O.
 
-Each group costs six storage nodes a write and a flush, so the commits of many clients share one. A *piece* is log that
-the server has sent in one message, or a commit in the mailbox; a *group* is the pieces that are sent together.
-- Pieces that arrive while a group is in progress wait until it is durable.
-- Then they wait until there are as many as in that group, because the clients that it released are about to commit
-  again. So two groups, each of about half the clients, alternate.
-- Under CPU pressure (`cpu_pressure`), pieces wait for twice as many, since waiting costs no processor time.
-  They never wait for more than were recently sent together, as there may be no more clients.
-- No piece waits for others longer than HOLD_GROUPS times the mean time of a group, or longer than HOLD_S.
-- The piece of a lone client does not wait: one piece was sent, and one has arrived.
+Each send costs six storage nodes a write and a flush, so the commits of many clients are sent together. A *piece* is
+one log message from the database server, or one commit that it has posted in shared memory. A *group* is the pieces
+that are sent together.
+
+- Pieces that arrive while a group is in flight wait until that group is durable.
+- They then wait until as many pieces are pending as that group had, because its clients are about to commit again. So
+  two groups, each of about half the clients, alternate.
+- Under CPU pressure (`cpu_pressure`), the target group size is doubled, since waiting costs no CPU time. The target
+  never exceeds the number of pieces recently sent together, as there may be no more clients.
+- No piece waits for other pieces longer than HOLD_GROUPS times the mean latency of a group, or longer than HOLD_S.
+- A lone client never waits: the previous group had one piece, so its next piece already meets the target.
 """
 
 from collections import deque

@@ -64,7 +64,10 @@ class LeadershipState:
 
     @property
     def floor(self) -> Lsn:
-        """The retention floor: the highest LSN below which members may have dropped log. No plan goes below it."""
+        """The retention floor: the highest LSN below which members may have dropped log.
+
+        A new retention plan must not set a lower floor.
+        """
         return self._core.floor
 
 

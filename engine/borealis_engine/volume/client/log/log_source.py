@@ -1,7 +1,7 @@
-"""Chooses the storage node from which an instance reads the log: its own zone first, then the others.
+"""Chooses the storage node from which an instance reads the log, preferring nodes in the instance's own zone.
 
-The invariant: one failing node never stops a reader while another one answers; a node that lags behind what is
-known to be durable is left for another.
+Invariant: one failing node never stops a reader while another node answers. If a node lags behind the known durable
+LSN, the reader switches to another node.
 """
 
 import random

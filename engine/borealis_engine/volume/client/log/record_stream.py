@@ -65,7 +65,10 @@ class RecordStream:
 
     @property
     def is_watched(self) -> bool:
-        """Return whether the agent is idle, and a timeout on this stream will wake it if the node goes silent."""
+        """Return whether the idle agent can rely on this log stream to notice a failure of its storage node.
+
+        That is the case while the agent is in idle mode, and a receive timeout is set on the stream.
+        """
         return is_resting() and self._silence is not None
 
     def fork(self) -> "RecordStream":
@@ -110,7 +113,10 @@ class RecordStream:
         return epoch_of(self.history), self.durable
 
     def epoch_before(self, seconds: float) -> Epoch:
-        """Return the newest epoch as it was `seconds` ago. Only the last two epochs are remembered."""
+        """Return the epoch that this stream knew as the newest one `seconds` ago.
+
+        Only the latest change of epoch is remembered, so the result is either the current or the previous epoch.
+        """
         return self._before if time.monotonic() - self._changed_at < seconds else epoch_of(self.history)
 
     def open_lender(self, replica: ReplicaStream) -> AbstractContextManager[FeedLender | None]:

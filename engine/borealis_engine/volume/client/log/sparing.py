@@ -64,9 +64,10 @@ class Sparing:
         return [peer.id for peer in in_step[:-WRITE_QUORUM] if not peer.feeding]
 
     def note(self, *, first: Lsn, groups: int, seconds: float, late: Mapping[MemberId, int]) -> None:
-        """Record one run of the native commit path, which began at the durable LSN `first`.
+        """Add the C fast path's commit statistics to the measurement that decides whether to use spares.
 
-        It committed `groups` groups with a total latency of `seconds`. `late` counts the late acks of each member.
+        Starting at the durable LSN `first`, the fast path has made `groups` commit groups durable, with a total latency
+        of `seconds`. `late` counts each member's late acknowledgements.
         """
         if not groups:
             return

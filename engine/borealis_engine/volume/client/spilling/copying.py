@@ -128,7 +128,8 @@ class Copier:
     def _list_targets(self, blob: str, *, spare: bool) -> list[Member]:
         """Return the storage nodes on which to try storing a copy of a blob, in order of preference.
 
-        Nodes that failed recently come last. They are omitted if the blob already has a copy elsewhere (`spare`).
+        Nodes that failed recently come last. They are omitted if `spare` is set, which means that the new copy is only
+        a redundant one.
         """
         sound = {id for id, role in self._ledger.list_copies(blob).items() if role is not CopyRole.DAMAGED}
         nodes = [node for node in order_hosts(blob, self._connections.config, zone=self._zone) if node.id not in sound]

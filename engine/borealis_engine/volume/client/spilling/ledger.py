@@ -98,16 +98,18 @@ class Ledger:
             self.release_copy(blob, id)
 
     def review(self, blob: str) -> None:
-        """Decide again which copies of a blob are redundant, and queue the blob for a check of its number of copies."""
+        """Reassign which copy of a spilled blob is the primary one, and queue a check that it has enough copies."""
         if blob in self.sizes:
             self._assign_roles(blob)
             self.unchecked.add(blob)
 
     def take_renewal(self, id: MemberId, uploading: Container[str]) -> RenewSpill:
-        """Return the next lease renewal message for a node, and remove the changes that it carries from the queue.
+        """Build the next `RenewSpill` message, which keeps this instance's spilled blobs on node `id` from expiring.
 
-        If the node does not answer, those changes may be lost, so the caller must list the node's blobs and then call
-        `repeat_roles`. The deletion of a blob in `uploading` stays queued, because it could remove the new copy.
+        The message also carries queued changes, which are dequeued: blobs to delete, and copies to mark as needed or
+        redundant. If the node does not answer, those changes may be lost, so the caller must list the node's blobs and
+        then call `repeat_roles`. The deletion of a blob in `uploading` stays queued, because it could remove the new
+        copy.
         """
         untold = self.hosts[id].untold
         due = (blob for blob, role in untold.items() if role is not CopyRole.RELEASED or blob not in uploading)
@@ -124,7 +126,10 @@ class Ledger:
         )
 
     def repeat_roles(self, id: MemberId) -> None:
-        """Queue for resending which of a node's copies are redundant, because a node forgets that when it restarts."""
+        """Queue the role (needed or redundant) of each spilled blob on node `id`, to be sent to that node again.
+
+        A storage node forgets the roles when it restarts.
+        """
         host = self.hosts[id]
         host.untold.update(host.copies)
 

@@ -57,10 +57,11 @@ class Campaign:
         eager: bool = False,
         above: Epoch = NOBODY,
     ) -> None:
-        """Start a campaign against the leader of epoch `known`, which is presumed dead; 0 stands for any epoch.
+        """Start an election campaign for the candidate `owner`.
 
-        `lease` is in seconds. `eager` means that the leader is alive and about to resign. The campaign requests only
-        epochs higher than `above`.
+        `known` is the epoch of the previous leader, which is presumed dead; 0 stands for any epoch. `lease` is in
+        seconds. `eager` means that the previous leader is alive and about to resign. The campaign requests only epochs
+        higher than `above`.
         """
         self.stage = CampaignStage.PAUSED
         self.epoch = NOBODY  # the epoch for which promises were asked last
@@ -166,7 +167,10 @@ class Campaign:
             self.abandon(doubt or f"{len(self.promises)} promises in time{self._why()}", now, void=True)
 
     def _doubt(self, answers: Mapping[MemberId, m.Position]) -> str:
-        """Return why it is unsafe for `answers` to elect a leader; empty if it is safe, or if they are no quorum."""
+        """Return why it would be unsafe to elect a leader with these votes, such as that commits could be lost.
+
+        Return an empty string if it is safe, or if `answers` do not form a quorum anyway.
+        """
         votes = voters(answers, self._joiner)
         return doubt(votes, self._heard) if elects(self._sixes, votes) else ""
 

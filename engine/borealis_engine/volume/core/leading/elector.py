@@ -83,7 +83,10 @@ class Elector:
         return self._witness is not None and self._vacant is None
 
     def end_rest(self, now: float) -> None:
-        """Resume polling after an idle period during which a leader was alive. The next poll asks all members."""
+        """Resume checking for a failed writer, after the checks were suspended on an idle volume with a live leader.
+
+        Earlier answers are discarded, so the next poll asks all members.
+        """
         self._time += (now - self._now) / self._lease
         self._now = now
         self._witness = None

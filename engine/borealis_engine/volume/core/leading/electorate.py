@@ -21,9 +21,10 @@ class Electorate:
 
     @property
     def in_force(self) -> bool:
-        """Whether a quorum of the old member set has acknowledged the epoch under this configuration.
+        """Whether this configuration has taken effect, so that no older configuration can form a quorum any more.
 
-        From then on, no older configuration can form a quorum.
+        That is the case once a quorum has acknowledged the leader's messages under this configuration's generation.
+        During a member replacement, it must be a quorum of the old set of members.
         """
         return elects(self.sixes[:1], [peer.id for peer in self.peers if peer.generation >= self.generation])
 
@@ -57,7 +58,7 @@ class Electorate:
         return Lsn(durable)
 
     def has_log(self, history: History, upto: Lsn) -> bool:
-        """Return whether a member that answers holds the log of `history` up to `upto`."""
+        """Return whether any connected member holds the log up to the LSN `upto`, on the epoch history `history`."""
         for peer in self.peers:
             if peer.connected and peer.stage is not PeerStage.OUT and peer.position is not None:
                 common = common_point(peer.position.history, peer.position.flush, history)

@@ -1,13 +1,14 @@
 """The leader of an epoch: catches members up, streams log to them, counts their acks and maintains the lease.
 
-The durable LSN is the end of the log that four members have acked; acks that end below the entry's start do not count.
-The next append announces it. If none follows within ANNOUNCE_S, it is sent in an empty append to the members that feed
-readers. The lease counts from the time when a message that was answered was *sent*. The work does not depend on the
-number of log records, and the window bounds the memory.
+The durable LSN is the LSN up to which four members have acknowledged the log. Acks below the epoch's start LSN do not
+count. The next append announces the new durable LSN. If no append follows within ANNOUNCE_S, an empty one is sent to
+the members that stream log to readers. The lease counts from the time at which an acknowledged message was *sent*. The
+CPU cost does not depend on the number of log records, and memory use is bounded by the log buffer (`window`).
 
-While a member is replaced, "four" means four of the old six and four of the new (`quorum`). The new member may begin
-only once four of the old six have acked under the joint configuration. From then on, members that know only an older
-configuration can decide nothing, and the joiner's promise is no lower than any that four of them gave before.
+During a member replacement, a quorum is four of the old six members and four of the new six (`quorum`). The new member
+may enter the epoch only once four of the old six have sent an ack under the joint configuration. From then on, no older
+configuration can form a quorum, and the epoch that the new member promises is at least as high as any that a quorum
+promised before.
 """
 
 from collections.abc import Callable
@@ -41,10 +42,10 @@ ANNOUNCE_S: Final = 0.001
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Deposed:
-    """The leadership is over.
+    """The reason why a leader has lost its leadership.
 
-    `fenced` means that members have promised a higher epoch. Otherwise no quorum answered within the lease, or the log
-    that was found lacks acknowledged bytes.
+    `fenced` means that members have promised a higher epoch. Otherwise, either no quorum answered within the lease, or
+    the log that the leader recovered after its election lacks acknowledged commits.
     """
 
     reason: str

@@ -1,8 +1,9 @@
 """Exchanges the volume's retention floor between the leader and the members.
 
-Each member reports the start of its log with its promise. A member that has fallen behind the highest of these floors
-restarts its log there, so that any other member can be its donor. Invariant: the floor never decreases, and no leader
-plans a floor below one that a member of its quorum has applied.
+When it votes, each member reports the LSN at which its log starts. The highest of these LSNs is the floor. A member
+whose log ends below the floor discards its log and restarts at the floor, so that any other member can supply the log
+that it lacks. Invariant: the floor never decreases, and no leader plans a floor below one that a member of its quorum
+has applied.
 """
 
 from collections.abc import Callable, Iterable

@@ -53,7 +53,7 @@ class Peer:
     next: Lsn = NOWHERE  # next byte to send; set when it begins to stream, and without meaning before
 
     def enlist(self) -> None:
-        """Reset everything but the connection, for a new leadership."""
+        """Reset this member's replication state for a new leadership. Its connection stays open."""
         self.acked = NOWHERE
         self.heard = NEVER
         self.outbid = NOBODY

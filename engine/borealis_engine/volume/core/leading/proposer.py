@@ -1,8 +1,9 @@
-"""Candidate and then leader of one epoch, as a pure state machine: campaign, recovery, leadership.
+"""The pure state machine of an instance that runs for election, recovers the log, and then leads one epoch.
 
-Paxos calls it proposer, as Neon's walproposer. One object serves one attempt to become the writer. It campaigns until
-it is elected, and leads until it is fenced, loses the lease or resigns. It cannot be reused. An epoch is promised
-to an identity, so each object needs a new `owner`, also after a restart.
+The name comes from the proposer in Paxos, as does that of Neon's walproposer. One `Proposer` serves one attempt to
+become the writer. It campaigns until it is elected, and leads until it is fenced, loses the lease or resigns. It cannot
+be reused. Members promise an epoch to a candidate's ID (`owner`), so each `Proposer` needs a new ID, even after a
+restart.
 """
 
 from dataclasses import replace

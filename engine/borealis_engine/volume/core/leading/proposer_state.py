@@ -76,7 +76,10 @@ class ProposerState:
 
     @property
     def announce_at(self) -> float | None:
-        """When to send the durable LSN in an empty append; None if a regular append has already announced it."""
+        """The time at which to send members the new durable LSN in a separate message, or None if none is needed.
+
+        No such message is needed once a regular log append has carried that LSN.
+        """
         return self._leader.announce_at if self._leader is not None and not self._over else None
 
     @property

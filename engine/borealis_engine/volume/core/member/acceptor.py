@@ -64,7 +64,7 @@ class Acceptor:
 
     @property
     def position(self) -> m.Position:
-        """The position that the node reports in an election (`catchup_plan.claim`)."""
+        """The node's log range, epoch history and known durable LSN, as it reports them to election candidates."""
         return claim(self._pipe.held, known=(self._mark.epoch, self._mark.lsn), image_here=self.has_image)
 
     @property
@@ -90,7 +90,10 @@ class Acceptor:
         return self._lease.seconds_left(self._pipe.seen, now)
 
     def choose_hold(self, now: float) -> float:
-        """Return for how many seconds to delay the answer to a reader's long poll for the loss of the leader."""
+        """Return for how many seconds to delay the answer to a reader that asks whether the leader is still alive.
+
+        Readers send that question as a long poll.
+        """
         return self._lease.choose_hold(self._pipe.seen, now)
 
     def prepare(self, conn: fx.Conn, prepare: m.Prepare, now: float) -> None:
@@ -156,7 +159,10 @@ class Acceptor:
         return False
 
     def _is_newest(self, conn: fx.Conn, stream: int) -> bool:
-        """Return whether `stream` is the leader's newest connection. Refuse the message if it is not."""
+        """Return whether a message came on the leader's newest connection. If not, send a refusal on `conn`.
+
+        `stream` is the connection's sequence number, which increases whenever the leader reconnects.
+        """
         if stream < self._stream:
             self._refuse(conn, m.Reason.STALE, f"stream {stream} is older than {self._stream}")
             return False
@@ -211,7 +217,10 @@ class Acceptor:
         return True
 
     def ack_synced(self, conn: fx.Conn) -> None:
-        """Send one ack for all appends of a sync. Send none if `conn` is closed or another epoch was promised."""
+        """Acknowledge, with one message, all log appends from `conn` that have just been synced to disk.
+
+        Send nothing if `conn` is closed, or if the node has since voted in another epoch.
+        """
         beat = self._beats.get(conn)
         if beat is not None:
             self._ack(conn, beat)

@@ -50,9 +50,9 @@ Step: TypeAlias = Committed | Trimmed | Entered | Logged | WantImage | WantImage
 def claim(state: DurableState, *, known: tuple[Epoch, Lsn], image_here: bool) -> Position:
     """Return the log position that a storage node reports to candidates in an election.
 
-    The node reports an empty log until its journal has all log that is embedded in the initial page image. That is the
-    case once its log reaches the second epoch, so the check works even if the image's file is damaged. `known` is the
-    highest durable LSN that the node knows, as (epoch, LSN).
+    The node reports an empty log until its journal has all log that is embedded in the initial page image. The embedded
+    log is epoch 1, so it is complete once the node's log has reached the next epoch. This test does not read the image,
+    whose file may be damaged. `known` is the highest durable LSN that the node knows, as (epoch, LSN).
     """
     epoch, durable = known
     history = state.held
@@ -100,9 +100,10 @@ def next_step(begin: BeginEpoch, state: DurableState, extent: ImageExtent | None
 
 
 def _follow_floor(begin: BeginEpoch, state: DurableState) -> Committed | Trimmed:
-    """Return the next record needed to drop the log below the retention floor.
+    """Return the next journal record that a node must write to drop its log below the leader's retention floor.
 
-    The durable LSN is first raised to the floor, as for a log that restarts there.
+    If the node's recorded durable LSN is below the floor, a `Committed` record first raises it to the floor. A
+    `Trimmed` record then drops the log.
     """
     epoch = epoch_of(held(begin.history, Lsn(begin.floor - 1)))
     if (state.committed_epoch, state.committed) < (epoch, begin.floor):

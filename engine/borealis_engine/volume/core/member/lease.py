@@ -1,8 +1,8 @@
-"""The storage node's side of the lease: whether it may promise an epoch to another candidate than the present leader.
+"""The storage node's side of the leader's lease, which decides whether the node may vote for another candidate.
 
-A leader serves reads while four nodes have heard from it within the lease. Within that time, a node that has heard from
-it grants other candidates neither a pre-vote nor a promise. So two leaders never both hold a lease. A restarted node
-does not know when it last heard from the leader, and counts from its start.
+A leader serves reads only while four nodes have heard from it within the lease period. For that period after each
+contact, a node grants other candidates neither a pre-vote nor a promise. So two leaders never both hold a lease. A
+restarted node does not know when it last heard from the leader, and counts the period from its own startup.
 """
 
 from typing import Final, NamedTuple
@@ -39,9 +39,9 @@ class Lease:
         return not state.promised or state.resigned or now - self.heard_at >= self._lease
 
     def choose_hold(self, state: DurableState, now: float) -> float:
-        """Return for how many seconds to delay the answer to a reader's long poll for the loss of the leader.
+        """Return for how many seconds to delay the answer to a reader that asks whether the leader is still alive.
 
-        The delay never extends beyond the end of the leader's lease.
+        Readers send that question as a long poll. The delay never extends beyond the end of the leader's lease.
         """
         return min(HOLD * self._lease, LONGEST_HOLD_S, self.seconds_left(state, now))
 

@@ -117,9 +117,9 @@ class Node:
 
     @property
     def catching_up(self) -> bool:
-        """Whether log may be missing on the disk.
+        """Whether this storage node may still be behind the leader's log.
 
-        True until an append or heartbeat of the leader has shown otherwise.
+        It is True until an append or a heartbeat from the leader has shown that the node's disk lacks no earlier log.
         """
         if self._catch_up.active or self.acceptor.in_step is None:
             return True
@@ -170,9 +170,9 @@ class Node:
                 self.failed(f"safety: {error}")
 
     def extended(self, conn: fx.Conn) -> bool:
-        """Record that the append accepted by `fast_path.extend` is durable. Return whether the caller must ack it.
+        """Record that a fast path append (`fast_path.extend`) is synced. Return whether the caller must acknowledge it.
 
-        If the result is False, the acknowledgement is instead among the messages that `effects` returns next.
+        If the result is False, any acknowledgement that is due is among the messages that `effects` returns next.
         """
         if self._pipe.extended():
             return self.acceptor.answers(conn) and not self.unfit

@@ -19,9 +19,10 @@ from borealis_engine.volume.core.space_limit import UNBOUNDED
 
 
 class NodeFastPath:
-    """Tracks which connection may use the fast path for appends.
+    """Accepts the leader's consecutive log appends on a storage node, with fewer checks than `Node.receive` makes.
 
-    It is granted after `Node.receive` has accepted an append, and revoked by any other log message.
+    This fast path is enabled for one connection after `Node.receive` has accepted an append on it, and disabled by any
+    other message of the log protocol.
     """
 
     __slots__ = ("_beats", "_holder", "_lease", "_mark", "_pipe", "upto")
@@ -45,12 +46,15 @@ class NodeFastPath:
 
     @property
     def holder(self) -> tuple[Conn, Epoch, int] | None:
-        """The (connection, epoch, leader's connection number) whose appends may use the fast path now, or None."""
+        """The leader's connection whose appends may use the fast path now, or None if there is none.
+
+        The tuple has the local connection ID, the leader's epoch, and the leader's sequence number for the connection.
+        """
         return self._holder if self._pipe.idle else None
 
     @property
     def durable(self) -> Lsn:
-        """The highest durable LSN that is known here: no append may come with a lower one."""
+        """The highest durable LSN that this node knows. The fast path accepts no append that announces a lower one."""
         return self._mark.lsn
 
     def revoke(self) -> None:
@@ -96,7 +100,10 @@ class NodeFastPath:
         return after
 
     def take_heartbeat(self, heard_at: float) -> None:
-        """Renew the lease by a heartbeat that the native library has acked, after `take_back`."""
+        """Renew the leader's lease, because the C library acknowledged a heartbeat that arrived at `heard_at`.
+
+        Call this after `take_back`.
+        """
         self._lease.heard_at = max(self._lease.heard_at, heard_at)
 
     def take_announced(self, durable: Lsn, now: float) -> None:

@@ -1,7 +1,8 @@
-"""The order of durability on one storage node: which records are queued, being synced, and durable.
+"""Tracks which of a storage node's journal records are queued, being synced, and durable.
 
-One sync is in progress at a time. Records that arrive meanwhile go into the next one. An answer is queued with the
-records that it depends on, and is sent only once they are durable. That is why an ack cannot precede durability.
+One sync is in progress at a time. Records that arrive meanwhile go into the next sync. A response is queued with the
+records that it depends on, and is sent only once they are durable. So the node never acknowledges data before it is
+durable.
 """
 
 from collections.abc import Callable
@@ -89,9 +90,10 @@ class Pipeline:
         return self.held
 
     def extended(self) -> bool:
-        """Record that the sync which `extend` started is durable, and return True.
+        """Complete the single-append sync that `extend` started, and return True.
 
-        If records or answers came meanwhile, return False and do nothing: the caller must call `persisted`.
+        If further journal records or response callbacks were queued during the sync, do nothing and return False. The
+        caller must then complete the sync with `persisted`.
         """
         if self._syncing is None or self._syncing[1] or self._queue:
             return False
@@ -106,9 +108,9 @@ class Pipeline:
         return self._token
 
     def persisted(self, token: int) -> None:
-        """Record that sync `token` is done, and call the answers that waited for it.
+        """Record that journal sync number `token` has finished, and send the responses that were waiting for it.
 
-        Raise Misuse if it was not in progress.
+        Raise Misuse if that sync was not in progress.
         """
         if self._syncing is None or token != self._token:
             raise Misuse(f"persisted({token}) was not asked for")

@@ -1,8 +1,8 @@
 """A storage node's view of the durable LSN: the highest one announced, and how much of the local log it covers.
 
-The durable LSN of an epoch refers to that epoch's log. An older durable LSN that lies above bytes of a later epoch does
-not make them durable, so `here` stops where the next epoch begins. A node accepts only the durable LSN of an epoch
-whose entry it holds durably.
+A durable LSN is valid only for the log of the leader that announced it. A later leader may write different bytes below
+that LSN, and those are not yet durable. `Watermark.here` therefore caps the LSN at the start of the next epoch. A node
+accepts a leader's durable LSN only after it has synced that leader's epoch-start entry.
 """
 
 from typing import Final
