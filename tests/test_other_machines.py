@@ -45,6 +45,14 @@ def test_a_user_who_is_not_root_gets_one_line_with_all_packages(run):
     assert done.returncode == 1
 
 
+@pytest.mark.parametrize(("error", "is_installed"), [("Could not get lock", True), ("Malformed entry", False)])
+def test_the_setup_waits_for_another_apt_process(run, tmp_path, error, is_installed):
+    apt = f'[ -e failed ] || {{ touch failed; echo "E: {error}" >&2; exit 100; }}; touch "$1"'
+    done = run("tools/prepare", "packages", "postgres", id="echo 0", python3="", sleep="", **{"apt-get": apt})
+    assert (tmp_path / "install").exists() is is_installed
+    assert (error in done.stderr) is not is_installed
+
+
 def test_an_old_python_is_refused_and_its_environment_is_recreated(run, tmp_path):
     old = f'exec {sys.executable} -S -c "import sys; sys.version_info = (3, 9, 6); $2"'
     assert "Python 3.11 or newer" in run("tools/prepare", "venv", "env", python3=old).stderr
