@@ -7,8 +7,8 @@ from dataclasses import replace
 from functools import partial
 
 import pytest
+from borealis_engine.contract.progress import ProgressText
 from borealis_engine.contract.volume import Epoch, Lsn, MemberId
-from borealis_engine.instance.agent.progress import ProgressText
 from borealis_engine.instance.images.image_choice import ImageChoice, newest_usable
 from borealis_engine.instance.images.starting_image import InitialImage, LaterImage
 from borealis_engine.service.host.errors import AttachFailed

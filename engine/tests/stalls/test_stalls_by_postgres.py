@@ -12,8 +12,7 @@ from borealis_engine.engines.postgres.extensions.planted import find_planted
 from borealis_engine.engines.postgres.proxy import stale_pools
 from borealis_engine.engines.postgres.settings import PostgresConfiguration
 from borealis_engine.engines.postgres.slots.watch import Slots
-from borealis_engine.engines.postgres.sql.active_sessions import observe_sessions
-from borealis_engine.engines.postgres.sql.backend_stats import count_backends
+from borealis_engine.engines.postgres.sql.active_sessions import count_backends, observe_sessions
 from borealis_engine.engines.postgres.sql.collations import find_outdated
 from borealis_engine.engines.postgres.sql.database import apply_spec
 from borealis_engine.engines.postgres.sql.hot_pages import BufferWatch

@@ -39,8 +39,7 @@ from borealis_engine.engines.postgres.settings import PostgresConfiguration, com
 from borealis_engine.engines.postgres.slots import library as slot_library
 from borealis_engine.engines.postgres.slots.lasting import LastingSlots
 from borealis_engine.engines.postgres.slots.watch import Slots
-from borealis_engine.engines.postgres.sql.active_sessions import observe_sessions
-from borealis_engine.engines.postgres.sql.backend_stats import count_backends
+from borealis_engine.engines.postgres.sql.active_sessions import count_backends, observe_sessions
 from borealis_engine.engines.postgres.sql.login_roles import find_barred_roles
 from borealis_engine.engines.postgres.sql.master_role import has_password
 from borealis_engine.engines.postgres.sql.session import SqlAddress, session, sql_errors

@@ -31,7 +31,6 @@ from borealis_engine.instance.agent.replay.standstill import STILL_S
 from borealis_engine.instance.agent.replica import Replica
 from borealis_engine.instance.agent.role_state import RoleState
 from borealis_engine.instance.agent.tuning import Tuning
-from borealis_engine.instance.agent.upgrade.data_version import describe_version
 from borealis_engine.instance.images.data_directory import fits
 from borealis_engine.instance.images.image_choice import ImageChoice
 from borealis_engine.instance.images.lazy.missing_pages import is_available
@@ -55,7 +54,7 @@ from borealis_engine.volume.client.images import ImageClient
 from borealis_engine.volume.client.log.committed_end import find_committed_end, knows_more
 from borealis_engine.volume.client.log.log_source import NearestLogSource
 from borealis_engine.volume.client.members import Members
-from borealis_engine.volume.core.history import epoch_of
+from borealis_engine.volume.core.history import describe_version, epoch_of
 from borealis_engine.volume.core.messages import History
 from borealis_engine.volume.proto.engine_tag import explain_mismatch
 from borealis_engine.volume.proto.image import Image

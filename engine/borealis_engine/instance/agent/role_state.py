@@ -8,8 +8,8 @@ import time
 from collections.abc import Callable
 from typing import Final
 
+from borealis_engine.contract.progress import ProgressText
 from borealis_engine.contract.status import Role
-from borealis_engine.instance.agent.progress import ProgressText
 
 log = logging.getLogger(__name__)
 REPORT_S: Final = 0.5  # minimum interval between progress updates while attaching

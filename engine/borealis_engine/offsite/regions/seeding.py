@@ -20,10 +20,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, TypeVar, TypeVarTuple
 
-from borealis_engine.contract.progress import Work
+from borealis_engine.contract.progress import ProgressText, Work
 from borealis_engine.contract.regions import PeerRegion, Tip
 from borealis_engine.contract.volume import WRITE_QUORUM, Lsn
-from borealis_engine.instance.agent.progress import ProgressText
 from borealis_engine.instance.images.image_choice import newest_usable
 from borealis_engine.instance.images.initial_image import encrypt_image
 from borealis_engine.instance.sql_engine.engine import SqlEngine

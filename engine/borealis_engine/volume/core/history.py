@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from operator import attrgetter
 from typing import Final
 
+from borealis_engine.contract.upgrade import DataVersion
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.volume.core.messages import EpochStart, History
 
@@ -132,3 +133,11 @@ def leads_to_end(history: History, epoch: Epoch, end: Lsn) -> bool:
     """Return whether replay from the point (epoch, end) reaches the end of a log with this history."""
     undecided = bool(history) and history[-1].backtrack is not None and history[-1].epoch == epoch
     return includes(history, epoch, end) and end > branch_start(history) and not undecided
+
+
+def describe_version(major: str, history: History) -> DataVersion:
+    """Return the version to report for a volume with this epoch history, whose page image has version `major`."""
+    last = next(reversed(backtracks(history)), None)
+    if last is None or last.backtrack is None:
+        return DataVersion(major=major, epoch=epoch_of(history))
+    return DataVersion(major=major, epoch=epoch_of(history), left_lsn=last.start, left_at=last.backtrack.at)

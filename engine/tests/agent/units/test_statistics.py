@@ -15,7 +15,7 @@ from borealis_engine.instance.agent.statistics.collected import CollectedStatist
 from borealis_engine.instance.agent.statistics.context import CollectionContext
 from borealis_engine.instance.agent.statistics.sampling import FigureSampler
 from borealis_engine.instance.agent.statistics.sequences import BATCH, BATCHES, SequenceScan
-from borealis_engine.instance.agent.statistics.sizes import measure_folders
+from borealis_engine.instance.agent.statistics.survey import measure_folders
 from borealis_engine.instance.sql_engine.statistics import ClientGroup, Culprit, SequenceBatch, SequenceUse
 from borealis_engine.service.host.errors import StatementFailed
 

@@ -5,8 +5,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
+from borealis_engine.contract.mysql_names import PLAIN_XID, render_xid
 from borealis_engine.contract.mysql_waits import FLUSH_WAITS, ROW_HOLDERS
-from borealis_engine.contract.xid import PLAIN_XID, render_xid
 
 from borealis_manage.errors import OperationFailed
 from borealis_manage.operations.sessions.metadata_locks import MetadataLock, find_waits

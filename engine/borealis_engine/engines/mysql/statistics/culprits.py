@@ -4,8 +4,8 @@ from dataclasses import replace
 from typing import Final
 
 from borealis_engine.contract.dangers import CulpritKind
+from borealis_engine.contract.mysql_names import render_xid
 from borealis_engine.contract.mysql_waits import FLUSH_WAITS, ROW_HOLDERS
-from borealis_engine.contract.xid import render_xid
 from borealis_engine.engines.mysql.sql.session import Sessions
 from borealis_engine.engines.mysql.statistics.figures import CLIENTS
 from borealis_engine.instance.sql_engine.statistics import ClientGroup, Culprit

@@ -1,4 +1,4 @@
-"""Samples PostgreSQL's active sessions, and masks the literals in their statements."""
+"""Counts PostgreSQL's sessions, samples the active ones, and masks the literals in their statements."""
 
 import re
 from collections.abc import AsyncGenerator, Iterator, Sequence
@@ -6,9 +6,9 @@ from typing import Final, cast
 
 from borealis_engine.contract.names import SUPERUSER
 from borealis_engine.engines.postgres.formats.lexer import split_tokens
-from borealis_engine.engines.postgres.sql.session import SqlAddress, rows, session, sql_errors
+from borealis_engine.engines.postgres.sql.session import AGENT, Session, SqlAddress, rows, session, sql_errors
 from borealis_engine.instance.sql_engine.statement_shape import READ, Lexeme, decode_statement, render_shape
-from borealis_engine.instance.sql_engine.values import ActiveSession
+from borealis_engine.instance.sql_engine.values import ActiveSession, SessionCounts, SessionState
 from borealis_engine.service.rest import is_resting
 
 # Names and statements are in the encoding of their own database. The send functions return their bytes unchecked.
@@ -21,6 +21,16 @@ _ACTIVE: Final = f"""
 """
 _NAME: Final = re.compile(r'"[^"\']{1,63}"')  # any other may be a stray quote with literals behind it
 _LEXEMES: Final = {"comment": Lexeme.SPACE, "space": Lexeme.SPACE, "sign": Lexeme.SIGN}
+STATES: Final = {  # by `state` of pg_stat_activity
+    "active": SessionState.ACTIVE,
+    "idle": SessionState.IDLE,
+    "idle in transaction": SessionState.IDLE_IN_TRANSACTION,
+    "idle in transaction (aborted)": SessionState.IDLE_IN_ABORTED_TRANSACTION,
+}
+_COUNTS: Final = """
+    select state, count(*), count(*) filter (where wait_event = 'SyncRep')
+    from pg_stat_activity where backend_type = 'client backend' and application_name <> %s group by state
+"""
 
 
 async def observe_sessions(sql_address: SqlAddress) -> AsyncGenerator[Sequence[ActiveSession], None]:
@@ -52,3 +62,12 @@ def _classify(statement: str) -> Iterator[tuple[Lexeme, str]]:
             yield Lexeme.NAME if _NAME.fullmatch(text) else Lexeme.DOUBT, text
         else:
             yield _LEXEMES.get(kind, Lexeme.WORD), text
+
+
+async def count_backends(connection: Session) -> SessionCounts:
+    """Count client sessions by state, and those waiting for a commit, from pg_stat_activity."""
+    counted = await rows(connection, _COUNTS, (AGENT,))
+    found = dict.fromkeys(SessionState, 0)
+    for state, number, _ in counted:
+        found[STATES.get(str(state), SessionState.OTHER)] += int(str(number))
+    return SessionCounts(by_state=found, commits_waiting=sum(int(str(waiting)) for *_, waiting in counted))

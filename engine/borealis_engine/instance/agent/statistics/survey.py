@@ -6,9 +6,12 @@ the settings ends it early.
 
 import asyncio
 import heapq
+import os
 import time
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final
 
 from borealis_engine.contract.statistics import MOST_DATABASES, DatabaseSize
@@ -18,7 +21,6 @@ from borealis_engine.instance.agent.statistics.collected import CollectionStep
 from borealis_engine.instance.agent.statistics.context import CollectionContext
 from borealis_engine.instance.agent.statistics.dangers import describe_sequences
 from borealis_engine.instance.agent.statistics.sequences import SequenceScan
-from borealis_engine.instance.agent.statistics.sizes import measure_folders
 from borealis_engine.instance.images.lazy.deferred_files import DeferredFiles
 from borealis_engine.service.rest import is_resting
 
@@ -124,3 +126,20 @@ class SchemaSurvey:
         context.collected.note_dangers(
             CollectionStep.SEQUENCES, describe_sequences(context.collected.sequences, limits)
         )
+
+
+def measure_folders(data: Path, folders: Iterable[str], deferred: Mapping[str, int]) -> dict[str, int]:
+    """Return the bytes in each folder. `deferred` gives the sizes of files not created locally yet. This blocks.
+
+    Asking the server would make it open every table, or force the creation of the deferred files.
+    """
+    sizes = dict.fromkeys(folders, 0)
+    for path, size in deferred.items():
+        if (folder := path.rpartition("/")[0]) in sizes:
+            sizes[folder] += size
+    for folder in sizes:
+        with suppress(FileNotFoundError), os.scandir(data / folder) as entries:  # the database may be dropped
+            for entry in entries:
+                with suppress(FileNotFoundError):
+                    sizes[folder] += entry.stat().st_size - deferred.get(f"{folder}/{entry.name}", 0)
+    return sizes

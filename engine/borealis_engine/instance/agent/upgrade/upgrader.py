@@ -25,7 +25,6 @@ from borealis_engine.instance.agent.takeover import campaign, unless_ended
 from borealis_engine.instance.agent.travel.branching import DRAFT, Branching, Overtaken
 from borealis_engine.instance.agent.travel.origin import VolumeOrigin
 from borealis_engine.instance.agent.travel.restoration import FAILURES, Restored, recover_point, restore_point
-from borealis_engine.instance.agent.upgrade.data_version import describe_version
 from borealis_engine.instance.sql_engine.engine import SqlEngine
 from borealis_engine.instance.sql_engine.major_upgrade import Conversion, MajorUpgrade
 from borealis_engine.instance.sql_engine.setup import InstanceSetup, Purpose
@@ -35,7 +34,7 @@ from borealis_engine.volume.client.blob_stream import BlobStream
 from borealis_engine.volume.client.errors import ImageNotMade
 from borealis_engine.volume.client.log.leadership import Leadership
 from borealis_engine.volume.client.members import Members
-from borealis_engine.volume.core.history import backtracks
+from borealis_engine.volume.core.history import backtracks, describe_version
 from borealis_engine.volume.core.journal import NOBODY
 from borealis_engine.volume.core.leading.fault_detection import MemberHealth
 from borealis_engine.volume.core.placement import largest_blob

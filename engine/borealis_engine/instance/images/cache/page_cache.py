@@ -5,6 +5,7 @@ import logging
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, Self
 
@@ -16,7 +17,6 @@ from borealis_engine.instance.images.cache.rebase import Fence, Rebase
 from borealis_engine.instance.images.cache.space_requests import answer_space_requests
 from borealis_engine.instance.images.cache.spill_store import OpenSpill, SpillStore
 from borealis_engine.instance.images.cache.spilled_pages import SpilledPages
-from borealis_engine.instance.images.cache.usage import CacheUsage
 from borealis_engine.instance.images.file_rules import FileRules
 from borealis_engine.instance.images.image_reader import read_tree
 from borealis_engine.instance.images.lazy.missing_pages import MissingPages
@@ -32,6 +32,22 @@ from borealis_engine.volume.transport.tasks import start_task, stop_tasks
 
 log = logging.getLogger(__name__)
 DISCARD_ATTEMPTS: Final = 5  # a session that reads the page meanwhile keeps it on the disk
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CacheUsage:
+    """A snapshot of the disk cache's usage. Sizes are in bytes. Counts begin at zero with each data directory."""
+
+    size: int  # what pages may take of the disk: those on it, and the free space above the reserve
+    used: int  # of pages on the disk
+    spilled: int  # of the private blobs on the storage nodes, for one copy
+    reads: int  # calls in which the server has read a file
+    misses: int  # those of `reads` that waited for a storage node
+    evicted_pages: int
+    spilled_pages: int
+    waited_s: float  # for how long writes have waited for space, all together
+    permanent: int | None = None  # of `spilled`, what only a restart frees; None if a re-base does
+    refusal: str = ""  # why statements cannot enlarge files now; empty if they can
 
 
 class PageCache:

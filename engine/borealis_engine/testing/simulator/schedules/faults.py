@@ -9,7 +9,6 @@ from random import Random
 from typing import Final
 
 from borealis_engine.testing.simulator.model.clockwork import Clockwork
-from borealis_engine.testing.simulator.schedules.image_faults import draw_image_faults
 from borealis_engine.testing.simulator.schedules.mishaps import Mishaps
 from borealis_engine.testing.simulator.schedules.plan import FAULTS_S, Plan
 from borealis_engine.testing.simulator.schedules.rot import Fault, Rot
@@ -109,3 +108,18 @@ def _draw_replacements(can: Mishaps, random: Random, *, grows: bool) -> list[tup
         if random.random() < 0.4:
             drawn.append((random.uniform(0.3, FAULTS_S), fault))
     return drawn
+
+
+def draw_image_faults(scene: Scene, dice: Random, seconds: float) -> list[tuple[float, Fault]]:
+    """Return materializer crashes, new readers, and Snapshots being taken and dropped, each with its time."""
+    random = scene.world.random
+    snapshots = scene.snapshots
+
+    def kill_maker() -> None:
+        random.choice(scene.makers).die()
+
+    def new_reader() -> None:
+        random.choice(scene.readers).reattach()
+
+    kinds: list[Fault] = [kill_maker, new_reader, snapshots.take, snapshots.take, snapshots.drop]
+    return [(dice.uniform(0.3, seconds), dice.choice(kinds)) for _ in range(dice.randint(0, 8))]
