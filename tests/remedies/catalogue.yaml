@@ -662,7 +662,7 @@ messages:
   operator/plan/instances/dangers.py:
     VACUUM: [vacuum]
     borealis_drop_replication_slot: [drop-slot]
-  operator/plan/instances/keyless.py:
+  operator/plan/instances/report.py:
     ALTER TABLE: [add-key]
   operator/plan/instances/parameter_values.py:
     borealis_drop_replication_slot: [drop-slot]

@@ -42,11 +42,10 @@ from borealis_operator.api.pods.resources import ANNOTATION_RESOURCES, DEFAULT_C
 from borealis_operator.api.pods.scratch import DATA, Scratch
 from borealis_operator.api.pods.serverless import render_requests
 from borealis_operator.api.source import Origin
-from borealis_operator.render.keys import mount_key
+from borealis_operator.render.keys import mount_key, mount_source_key
 from borealis_operator.render.mesh import render_mesh_annotations
 from borealis_operator.render.metadata import render_metadata
 from borealis_operator.render.placement import PodPosition, place_pod
-from borealis_operator.render.source_key import mount_source_key
 
 USER: Final = 10001
 GUEST_TLS_PATH: Final = "/etc/borealis/guest-{}-tls"

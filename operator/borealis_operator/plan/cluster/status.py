@@ -37,7 +37,6 @@ from borealis_operator.plan.compatibility import COMPATIBLE, compatibility_condi
 from borealis_operator.plan.conditions import Condition, condition, stamp_conditions, with_stall
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.architecture import render_architecture
-from borealis_operator.plan.instances.back_pressure import WRITES_UNTHROTTLED
 from borealis_operator.plan.instances.backup import (
     EARLIEST,
     LATEST,
@@ -49,7 +48,12 @@ from borealis_operator.plan.instances.backup import (
 from borealis_operator.plan.instances.cache import CACHE_SUFFICIENT, cache_conditions
 from borealis_operator.plan.instances.copies import COPIES_EQUAL, REPLAY_RUNNING
 from borealis_operator.plan.instances.log_export import AUDIT_READY, LOGS_EXPORTED, log_conditions
-from borealis_operator.plan.instances.report import PAGES_AVAILABLE, WRITER_AVAILABLE, instance_conditions
+from borealis_operator.plan.instances.report import (
+    PAGES_AVAILABLE,
+    WRITER_AVAILABLE,
+    WRITES_UNTHROTTLED,
+    instance_conditions,
+)
 from borealis_operator.plan.instances.settings import render_accepted
 from borealis_operator.plan.instances.slots import SLOTS_HEALTHY, render_slots
 from borealis_operator.plan.instances.switchover import SWITCHOVER_READY

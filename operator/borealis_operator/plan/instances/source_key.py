@@ -7,7 +7,7 @@ from borealis_engine.contract.status import Role
 from borealis_operator.api.fields import section
 from borealis_operator.plan.actions import Action, Announce, Delete
 from borealis_operator.plan.facts import Facts
-from borealis_operator.render.source_key import ANNOTATION_SOURCE_KEY, describe_source_key
+from borealis_operator.render.keys import ANNOTATION_SOURCE_KEY, describe_source_key
 
 
 def source_key_steps(facts: Facts) -> Iterator[Action]:

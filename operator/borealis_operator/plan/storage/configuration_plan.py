@@ -2,12 +2,14 @@
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
+from typing import Final
 
 from borealis_engine.contract.formats import FormatTooNew
 from borealis_engine.contract.quantities import parse_bytes
-from borealis_engine.contract.volume import VolumeConfig, parse
+from borealis_engine.contract.volume import SPILL_LIMIT, VolumeConfig, parse
 
 from borealis_operator.api.claim import CLAIM
+from borealis_operator.api.cluster import SPILL_LIMIT_FIELD
 from borealis_operator.api.errors import StateBroken
 from borealis_operator.api.fields import Manifest, section
 from borealis_operator.api.names import ANNOTATION_VOLUME, VOLUME_KEY, volume_name
@@ -27,10 +29,11 @@ from borealis_operator.plan.storage.pins import wanted_backup_pins, wanted_pins
 from borealis_operator.plan.storage.replacement import MembershipDecision
 from borealis_operator.plan.storage.snapshot_images import choose_snapshot_due, find_snapshots_in_use
 from borealis_operator.plan.storage.space import Space
-from borealis_operator.plan.storage.spill import choose_spill_limit
 from borealis_operator.plan.storage.window import undo_pins, version_pins, window_pins
 from borealis_operator.plan.storage.zones import find_candidates
 from borealis_operator.render.objects import render_volume
+
+DISKS: Final = 4  # the default limit is at least so many times an instance's disk
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -229,3 +232,17 @@ def _describe_too_new(live: Manifest | None) -> str:
     except ValueError as error:
         return str(error) if isinstance(error, FormatTooNew) else ""
     return ""
+
+
+def choose_spill_limit(facts: Facts, config: VolumeConfig) -> int:
+    """Return how many bytes each instance may move from its full disk to the storage nodes.
+
+    While the spec field for this limit is invalid, the current limit in `config` is kept.
+    """
+    spec = facts.cluster.spec
+    if SPILL_LIMIT_FIELD in facts.cluster.wrong_fields:
+        return config.spill_limit
+    if spec.storage.spill_limit:
+        return parse_bytes(spec.storage.spill_limit)
+    disk = parse_bytes(spec.scratch.size) if spec.scratch.size else 0
+    return max(SPILL_LIMIT, DISKS * disk)
