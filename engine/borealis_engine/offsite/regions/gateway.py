@@ -29,7 +29,7 @@ from borealis_engine.volume.client.errors import FeedBroken
 from borealis_engine.volume.client.members import Members
 from borealis_engine.volume.core.leading.fault_detection import slow_members
 from borealis_engine.volume.transport.control_server import Changes
-from borealis_engine.volume.transport.tasks import describe_faults, start_task, stop_tasks
+from borealis_engine.volume.transport.tasks import describe_faults, race, start_task
 
 AGAIN_S: Final = 0.5  # seconds until image 0 is asked for again
 
@@ -116,9 +116,8 @@ class Gateway:
             start_task(self._serve(), "the gateway"),
         ]
         try:
-            await asyncio.wait([stop, *tasks], return_when=asyncio.FIRST_COMPLETED)
+            await race(stop, *tasks)
         finally:
-            await stop_tasks(stop, *tasks)
             await self.own.images.aclose()
         return stopping.is_set()
 

@@ -36,7 +36,7 @@ from borealis_engine.service.progress import track_work
 from borealis_engine.volume.client.errors import FeedBroken, LeadershipEnded
 from borealis_engine.volume.core.lineage import CannotFollow, Copy, is_same_origin, plan_relay
 from borealis_engine.volume.transport.control_server import Changes
-from borealis_engine.volume.transport.tasks import describe_error, keep_trying
+from borealis_engine.volume.transport.tasks import describe_error, keep_trying, race
 
 log = logging.getLogger(__name__)
 AGAIN_S: Final = 0.2  # retry delay after a link failure
@@ -286,12 +286,5 @@ async def _await_task(task: asyncio.Task[Any]) -> None:
 
 async def _race(*works: Coroutine[Any, Any, None]) -> None:
     """Run coroutines until the first one finishes, and raise its error. The others are cancelled and awaited."""
-    tasks = [asyncio.create_task(work) for work in works]
-    try:
-        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-    finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
-    for task in done:
+    for task in await race(*(asyncio.create_task(work) for work in works)):
         task.result()

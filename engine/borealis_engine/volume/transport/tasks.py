@@ -73,6 +73,15 @@ async def stop_tasks(*tasks: asyncio.Task[Any]) -> None:
         _ended.pop(task.get_name(), None)
 
 
+async def race(*tasks: asyncio.Task[Any]) -> set[asyncio.Task[Any]]:
+    """Wait until a task ends, then stop all of them. Return those that had ended, without raising their errors."""
+    try:
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        await stop_tasks(*tasks)
+    return done
+
+
 def watch_job(job: Future[None], name: str) -> None:
     """Report a fault if a thread pool job raises. The next successful job of the same name clears it."""
 

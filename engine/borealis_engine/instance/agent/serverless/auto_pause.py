@@ -26,7 +26,7 @@ from borealis_engine.service.grid import sleep_on_grid
 from borealis_engine.service.host.errors import InstanceError, ServerDied
 from borealis_engine.service.host.usage import Usage, measure_usage
 from borealis_engine.volume.client.errors import Cause, LeadershipEnded
-from borealis_engine.volume.transport.tasks import start_task, stop_tasks
+from borealis_engine.volume.transport.tasks import race, start_task, stop_tasks
 
 log = logging.getLogger(__name__)
 RESUME_S: Final = 120.0  # seconds after which the waiting clients are turned away, and the operator begins a failover
@@ -115,12 +115,8 @@ class AutoPause:
         await self._needed.wait()
         working = asyncio.create_task(work(), name="the agent")
         pausing = asyncio.create_task(self._interrupt.wait())
-        try:
-            await asyncio.wait({working, pausing}, return_when=asyncio.FIRST_COMPLETED)
-            if working.done():
-                return working.result()
-        finally:
-            await stop_tasks(working, pausing)
+        if working in await race(working, pausing):
+            return working.result()
         self._instance.attachment.state.mark_served()
         raise LeadershipEnded("the cluster pauses", Cause.PAUSED)
 

@@ -23,7 +23,7 @@ from borealis_engine.instance.sql_engine.setup import InstanceSetup
 from borealis_engine.service.host.errors import InstanceError
 from borealis_engine.service.host.shared_closing import SharedClosing
 from borealis_engine.volume.client.errors import Cause
-from borealis_engine.volume.transport.tasks import start_task, stop_tasks
+from borealis_engine.volume.transport.tasks import race, start_task, stop_tasks
 from borealis_engine.volume.transport.tls import Tls
 
 log = logging.getLogger(__name__)
@@ -147,14 +147,10 @@ class Resignation:
                 log.warning("closed the held client connections: %s has not become the writer", successor)
                 return False
             lost = await_peer(successor, self._tls, _takes_no_clients, seconds=HOLD_S)
-            either: list[asyncio.Task[Any]] = [
+            await race(
                 start_task(self._relay_admitted(port, successor, writing), "the relay of new connections"),
                 start_task(lost, "the watch over the next writer"),  # this instance may have to replace it
-            ]
-            try:
-                await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
-            finally:
-                await stop_tasks(*either)
+            )
         finally:
             self._free_port()
         self._last_relays.add(ending := start_task(port.end_relays(RELAYED_S), "the relayed sessions"))
