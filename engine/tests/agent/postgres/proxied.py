@@ -23,6 +23,7 @@ from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import Agent
 from borealis_engine.testing.authority import SERVER
 from borealis_engine.testing.forked import Program
+from borealis_engine.testing.waiting import eventually
 from psycopg.rows import TupleRow
 
 SPEC = DatabaseSpec(
@@ -95,13 +96,15 @@ class ProxyPod:
             return reply.status, await reply.text()
 
     async def until(self, wanted: Callable[[ProxyStatus], object]) -> ProxyStatus:
-        async with asyncio.timeout(DEADLINE_S):
-            while self.process.returncode is None:
-                with suppress(aiohttp.ClientConnectionError):
-                    if wanted(status := ProxyStatus.from_json((await self.call("GET", names.STATUS))[1])):
-                        return status
-                await asyncio.sleep(0.02)
-        raise RuntimeError(f"the proxy has ended with {self.process.returncode}")
+        async def reached() -> ProxyStatus | None:
+            if self.process.returncode is not None:
+                raise RuntimeError(f"the proxy has ended with {self.process.returncode}")
+            with suppress(aiohttp.ClientConnectionError):
+                if wanted(status := ProxyStatus.from_json((await self.call("GET", names.STATUS))[1])):
+                    return status
+            return None
+
+        return await eventually(reached, "the proxy's status", seconds=DEADLINE_S, every=0.02)
 
     async def configure(self, settings: ProxySettings) -> None:
         assert (await self.call("PUT", names.SETTINGS, settings.to_json()))[0] == 202

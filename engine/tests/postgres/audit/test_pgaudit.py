@@ -22,6 +22,7 @@ from borealis_engine.testing import make_certificates
 from borealis_engine.testing.authority import SERVER
 from borealis_engine.testing.programs import require_pgaudit
 from borealis_engine.testing.tokens import AUDIENCE, SigningKey
+from borealis_engine.testing.waiting import eventually
 
 pytestmark = pytest.mark.postgres
 SPEC = DatabaseSpec(master_username="app", master_password="s3cret-master", database_name="shop", digest="d")
@@ -74,9 +75,7 @@ class Audited:
         return list(dropwhile(lambda record: record["identity"] == "borealis agent", records))  # those may come late
 
     async def until(self, kind, begin):
-        async with asyncio.timeout(30):
-            while not any(record["kind"] == kind for record in self.records[begin:]):  # noqa: ASYNC110
-                await asyncio.sleep(0.01)
+        await eventually(lambda: kind in (each["kind"] for each in self.records[begin:]), kind, seconds=30, every=0.01)
         return self.records[begin:]
 
 
