@@ -1,6 +1,7 @@
-"""Escapes text from users and servers, so that printing it cannot send control sequences to a terminal."""
+"""Prepares text from users and servers for display: escapes control sequences, and shortens long lists."""
 
 import re
+from collections.abc import Sequence
 from typing import Final
 
 # Control characters except tab and line feed, bidirectional controls, and bytes that were not valid UTF-8
@@ -15,3 +16,15 @@ def escape(text: str) -> str:
 def escape_line(text: str) -> str:
     """Return `text` escaped for a table cell, including line feeds and tabs."""
     return escape(text).replace("\n", r"\n").replace("\t", r"\t")
+
+
+def abridge(names: Sequence[str], most: int) -> str:
+    """Join the first `most` names, and count the others: "a, b and 3 more"."""
+    shown = ", ".join(names[:most])
+    return f"{shown} and {len(names) - most} more" if len(names) > most else shown
+
+
+def abridge_clauses(clauses: Sequence[str], most: int) -> list[str]:
+    """Return the first `most` clauses of a message, followed by "and 3 more" if there are others."""
+    more = [f"and {len(clauses) - most} more"] if len(clauses) > most else []
+    return [*clauses[:most], *more]

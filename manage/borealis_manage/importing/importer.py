@@ -5,6 +5,8 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final, Protocol
 
+from borealis_engine.contract.text import abridge
+
 from borealis_manage.errors import CommandError, InvalidArgument, InvalidState, NotInstalled, Unavailable
 from borealis_manage.phrases import Action, Argument
 
@@ -120,7 +122,7 @@ class Importer(Protocol):
 
 def name_some(items: Sequence[str]) -> str:
     """Join the first few items for a message, followed by "and N more" if there are others."""
-    return ", ".join(items[:NAMED]) + (f" and {len(items) - NAMED} more" if len(items) > NAMED else "")
+    return abridge(items, NAMED)
 
 
 def explain_busy() -> CommandError:

@@ -2,6 +2,8 @@
 
 from typing import Final
 
+from borealis_engine.contract.text import abridge_clauses
+
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts
 
@@ -50,5 +52,4 @@ def _describe_suspension(facts: Facts) -> str:
 
 
 def _list_with_remedy(problems: list[str], remedy: str) -> list[str]:
-    more = [f"and {len(problems) - SHOWN} more"] if len(problems) > SHOWN else []
-    return [*problems[:SHOWN], *more, remedy] if problems else []
+    return [*abridge_clauses(problems, SHOWN), remedy] if problems else []

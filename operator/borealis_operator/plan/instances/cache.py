@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from borealis_engine.contract.status import CacheStatus
+from borealis_engine.contract.text import abridge_clauses
 
 from borealis_operator.api.pods.scratch import read_size_limit
 from borealis_operator.plan.actions import Action, SetClaim
@@ -58,8 +59,7 @@ def describe_refused_start(facts: Facts) -> str:
 
 
 def _join(problems: list[str]) -> str:
-    more = [f"and {len(problems) - SHOWN} more"] if len(problems) > SHOWN else []
-    return "; ".join([*problems[:SHOWN], *more])
+    return "; ".join(abridge_clauses(problems, SHOWN))
 
 
 def size_limit_steps(facts: Facts) -> Iterator[Action]:

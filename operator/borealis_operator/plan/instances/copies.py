@@ -11,6 +11,7 @@ from typing import Final
 from borealis_engine.contract.engines import MYSQL
 from borealis_engine.contract.mysql_parameters import COMPARE_SECONDS
 from borealis_engine.contract.status import InstanceStatus
+from borealis_engine.contract.text import abridge_clauses
 from borealis_engine.contract.versions import Level
 
 from borealis_operator.plan.conditions import NO_EVIDENCE, Condition, condition
@@ -97,5 +98,4 @@ def _equal_condition(statuses: Mapping[str, InstanceStatus], remedy: str) -> Con
 
 
 def _join(findings: Sequence[str], remedy: str) -> str:
-    more = [f"and {len(findings) - SHOWN} more"] if len(findings) > SHOWN else []
-    return "; ".join([*findings[:SHOWN], *more, remedy])
+    return "; ".join([*abridge_clauses(findings, SHOWN), remedy])

@@ -6,6 +6,7 @@ from typing import Final
 
 from borealis_engine.contract.dangers import DANGER_CONDITIONS, REMEDY, CulpritKind, Danger, DangerReason
 from borealis_engine.contract.monitoring import MONITOR_ROLE
+from borealis_engine.contract.text import abridge_clauses
 
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts, Pod
@@ -35,9 +36,7 @@ def danger_conditions(facts: Facts) -> Iterator[Condition]:
     reported = [(pod, danger) for pod in pods if pod.instance_status for danger in pod.instance_status.dangers]
     for kind, reasons in DANGER_CONDITIONS.items():
         if found := [(pod, danger) for reason in reasons for pod, danger in reported if danger.reason == reason]:
-            parts = [f"on {pod.instance}, {danger.message}" for pod, danger in found[:NAMED]]
-            if len(found) > NAMED:
-                parts.append(f"and {len(found) - NAMED} more")
+            parts = abridge_clauses([f"on {pod.instance}, {danger.message}" for pod, danger in found], NAMED)
             pod, worst = found[0]
             yield condition(kind, False, str(worst.reason), "; ".join(parts) + REMEDY + _advise(facts, pod, worst))
 

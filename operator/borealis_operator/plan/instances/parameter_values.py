@@ -18,6 +18,7 @@ from borealis_engine.contract.settings import (
     list_slot_needs,
     parse_size,
 )
+from borealis_engine.contract.text import abridge
 
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.slots import list_logical_slots
@@ -84,7 +85,5 @@ def _list_holds(asked: Mapping[str, str], accepted: Mapping[str, str], slots: Se
 
 
 def _explain(hold: _Hold) -> str:
-    names = ", ".join(slot.name for slot in hold.slots[:SHOWN])
-    if len(hold.slots) > SHOWN:
-        names += f" and {len(hold.slots) - SHOWN} more"
+    names = abridge([slot.name for slot in hold.slots], SHOWN)
     return f"remains {hold.value}, because the change would drop replication slots ({names}); {hold.remedy}, or {_DROP}"

@@ -11,6 +11,7 @@ from typing import Final
 
 from borealis_engine.contract.operations import Operation
 from borealis_engine.contract.status import Role
+from borealis_engine.contract.text import abridge
 
 from borealis_operator.api.failover import COMPLETED, REQUEST, FailoverReason
 from borealis_operator.api.fields import timestamp
@@ -196,9 +197,8 @@ def _await_transactions(blocked: Blocked) -> str:
     """
     if blocked.last_ago >= min(max(blocked.first_ago / 2, SOONEST_S), LATEST_S):
         return ""
-    more = f" and {len(blocked.open) - SHOWN} more" if len(blocked.open) > SHOWN else ""
     return (
-        f"transactions through the proxy are open, of {', '.join(blocked.open[:SHOWN])}{more}; it is tried again, and "
+        f"transactions through the proxy are open, of {abridge(blocked.open, SHOWN)}; it is tried again, and "
         f"cuts them off {BLOCKED_S / 60:.0f} minutes after the first attempt"
     )
 

@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterable
 from typing import Final
 
 from borealis_engine.contract.mysql_names import quote_name
+from borealis_engine.contract.text import abridge
 from borealis_engine.engines.mysql.series import SERIES
 from borealis_engine.engines.mysql.sql.session import Sessions
 
@@ -92,5 +93,4 @@ def _name_functions(series: str) -> str:
 
 
 def _join(names: Collection[str]) -> str:
-    shown = ", ".join(sorted(names)[:MOST_NAMES])
-    return f"{shown} and {len(names) - MOST_NAMES} more" if len(names) > MOST_NAMES else shown
+    return abridge(sorted(names), MOST_NAMES)

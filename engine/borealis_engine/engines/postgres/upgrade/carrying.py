@@ -10,15 +10,16 @@ import psycopg
 from psycopg import sql
 
 from borealis_engine.contract.proxy import PROXY_ROLE
+from borealis_engine.contract.text import abridge
 from borealis_engine.engines.postgres.formats.majors import SUBSCRIPTIONS_SINCE
 from borealis_engine.engines.postgres.sql.records import put_record
 from borealis_engine.engines.postgres.sql.session import OWN_AGAIN, Session, SqlAddress, rows, session
 from borealis_engine.engines.postgres.upgrade.survey import (
+    SHOWN,
     SORTED,
     DatabaseSurvey,
     ServerSurvey,
     SubscriptionState,
-    abridge,
 )
 
 _OWNER: Final = sql.SQL("""
@@ -74,7 +75,7 @@ async def find_reordered(connection: Session, name: str, database: DatabaseSurve
     ]
     return (
         f"in database {name}, the new image may sort text in another order than these indexes have: "
-        f"{abridge(tuple(changed))}; use an image with the same C library and ICU, or drop the indexes and create them "
+        f"{abridge(changed, SHOWN)}; use an image with the same C library and ICU, or drop the indexes and create them "
         "after the upgrade"
         if changed
         else ""

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
+from borealis_engine.contract.text import abridge
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.engines.postgres.extensions.descriptions import Installation
 from borealis_engine.engines.postgres.slots.store import StoredSlot, read_slots
@@ -132,12 +133,12 @@ async def _survey_database(connection: Session) -> DatabaseSurvey:
 def list_blockers(survey: ServerSurvey, target: Installation, major: int) -> Iterator[str]:
     """Yield what keeps the databases from an upgrade to the `target` installation, each with its remedy."""
     if survey.prepared:
-        yield f"transactions are prepared: {abridge(survey.prepared)}; run COMMIT PREPARED or ROLLBACK PREPARED"
+        yield f"transactions are prepared: {abridge(survey.prepared, SHOWN)}; run COMMIT PREPARED or ROLLBACK PREPARED"
     for name, database in survey.databases.items():
         if database.unstable:
             yield (
                 f"in database {name}, columns have a reg* type whose OIDs an upgrade changes: "
-                f"{abridge(database.unstable)}; change their type to text, or drop them"
+                f"{abridge(database.unstable, SHOWN)}; change their type to text, or drop them"
             )
         for extension in database.extensions:
             if not (target.scripts / f"{extension}.control").exists():
@@ -154,9 +155,5 @@ def list_emptied(survey: ServerSurvey) -> Iterator[str]:
     """Yield a note for each database whose unlogged tables lose their rows."""
     for name, database in survey.databases.items():
         if database.unlogged:
-            yield f"in database {name}, unlogged tables are empty after the upgrade: {abridge(database.unlogged)}"
-
-
-def abridge(names: tuple[str, ...]) -> str:
-    """Format a list of names for a message: the first few, followed by a count of the rest."""
-    return ", ".join(names[:SHOWN]) + (f" and {len(names) - SHOWN} more" if len(names) > SHOWN else "")
+            tables = abridge(database.unlogged, SHOWN)
+            yield f"in database {name}, unlogged tables are empty after the upgrade: {tables}"
