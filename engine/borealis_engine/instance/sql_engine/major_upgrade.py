@@ -1,6 +1,6 @@
 """The protocol by which an engine turns the files of one major version into those of a later one."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
@@ -49,3 +49,10 @@ class MajorUpgrade(Protocol):
         Table files keep their inodes and relative paths. The old version cannot use its directory afterwards.
         Raise UpgradeBlocked for problems that only the user can fix.
         """
+
+
+def list_parameter_blockers(refused: Mapping[str, str], *, excepted: Container[str] = ()) -> list[str]:
+    """Return a message for each parameter that the new version refuses. `refused` has the reasons by name."""
+    return [
+        f"spec.parameters.{name}: {why}; change or remove it" for name, why in refused.items() if name not in excepted
+    ]

@@ -21,7 +21,7 @@ from borealis_engine.engines.mysql.sql.session import AGENT_HOST, Row, Sessions
 from borealis_engine.engines.mysql.upgrade.standalone import run_standalone
 from borealis_engine.engines.mysql.upgrade.survey import MOST_NAMES, find_invalid_views, list_blockers, list_notes
 from borealis_engine.instance.images.lazy.wrapped_calls import require_wrapped
-from borealis_engine.instance.sql_engine.major_upgrade import Conversion, Converted
+from borealis_engine.instance.sql_engine.major_upgrade import Conversion, Converted, list_parameter_blockers
 from borealis_engine.instance.sql_engine.parameters import replace_refused
 from borealis_engine.instance.sql_engine.server import Server
 from borealis_engine.instance.sql_engine.setup import InstanceSetup
@@ -79,8 +79,7 @@ class MysqlUpgrade:
         return Converted(data=conversion.old, lowest=Lsn(0), notes=tuple(notes), online_s=time.monotonic() - began)
 
     async def _require_upgradable(self, sessions: Sessions) -> None:
-        refused = self._parameters.refused
-        blockers = [f"spec.parameters.{name}: {why}; change or remove it" for name, why in refused.items()]
+        blockers = list_parameter_blockers(self._parameters.refused)
         blockers += await list_blockers(sessions, self._new.major)
         if blockers:
             raise UpgradeBlocked(*blockers)

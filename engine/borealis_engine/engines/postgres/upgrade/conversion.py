@@ -46,7 +46,7 @@ from borealis_engine.engines.postgres.upgrade.statistics import mark_incomplete,
 from borealis_engine.engines.postgres.upgrade.status_folders import COPIED, list_copied, moving_status_folders
 from borealis_engine.engines.postgres.upgrade.survey import ServerSurvey, list_blockers, list_emptied, take_survey
 from borealis_engine.instance.images.lazy.wrapped_calls import require_wrapped
-from borealis_engine.instance.sql_engine.major_upgrade import Conversion, Converted
+from borealis_engine.instance.sql_engine.major_upgrade import Conversion, Converted, list_parameter_blockers
 from borealis_engine.instance.sql_engine.parameters import replace_refused
 from borealis_engine.instance.sql_engine.server import Server
 from borealis_engine.instance.sql_engine.setup import MIB, InstanceSetup, Purpose
@@ -79,11 +79,7 @@ class PostgresUpgrade:
         before = vet(self.source, in_effect)
         after = vet(target, in_effect)
         self._parameters = after.accepted
-        self._blockers = [
-            f"spec.parameters.{name}: {why}; change or remove it"
-            for name, why in after.refused.items()
-            if name not in before.refused
-        ]
+        self._blockers = list_parameter_blockers(after.refused, excepted=before.refused)
         self._libraries = list_replay_libraries(self._installation)
         if self._installation.has_library(AUDIT_LIBRARY):  # pg_upgrade cannot load it unless it is preloaded
             self._libraries.insert(0, AUDIT_LIBRARY)
