@@ -311,7 +311,7 @@ class MysqlServer:
         await self.sessions.aclose()
         await self.process.shut_down(SHUT_DOWN_S)
         if self.process.alive or self.process.died.result():
-            raise ServerDied("MySQL did not shut down cleanly at the point")
+            raise ServerDied("MySQL did not shut down cleanly")
         await asyncio.to_thread(drop_redo, self._data)
         write_cuts(self._data, (), b"")  # the cuts refer to a log that will not be continued
         return Lsn(0)

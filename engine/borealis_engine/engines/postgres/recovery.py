@@ -51,7 +51,7 @@ async def shut_down(process: ServerProcess, data: Path) -> Lsn:
     """
     await process.shut_down(SHUT_DOWN_S)
     if process.alive:
-        raise ServerDied("PostgreSQL did not shut down cleanly at the point")
+        raise ServerDied(f"PostgreSQL did not shut down within {SHUT_DOWN_S:g} s")
     try:
         return find_checkpoint((data / CONTROL).read_bytes())
     except ControlMalformed as error:

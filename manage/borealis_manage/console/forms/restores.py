@@ -30,13 +30,16 @@ _WHEN_AND_WHERE: Final = (
 def _plan_tables(visit: Visit, values: Values) -> Plan:
     tables = tuple(filter(None, map(str.strip, require(values, "table").splitlines())))
     request = RestoreRequest(tables=tables, database=values["database"], new_name=values["as"])
-    rule = "A missing table returns under its name. An existing one gets a copy, with the SQL that puts its rows back."
+    rule = (
+        "A missing table is restored under its original name. "
+        "An existing one gets a copy, with the SQL that puts its rows back."
+    )
     return _plan(visit, values, request, "table", rule)
 
 
 def _plan_database(visit: Visit, values: Values) -> Plan:
     request = RestoreRequest(database=require(values, "database"), new_name=values["as"])
-    rule = "A database that is missing or empty returns under its name. Any other gets a copy."
+    rule = "A database that is missing or empty is restored under its original name. Any other gets a copy."
     return _plan(visit, values, request, "database", rule)
 
 

@@ -60,7 +60,7 @@ class MysqlUpgrade:
         assert isinstance(server, MysqlServer)
         if conversion.environment:
             require_wrapped(self._new.path("mysqld"))
-        conversion.tell("looking for obstacles")
+        conversion.tell("checking whether the database can be upgraded")
         await self._require_upgradable(server.sessions)
         notes = await list_notes(server.sessions, self._new.major)
         invalid_views = await find_invalid_views(server.sessions)

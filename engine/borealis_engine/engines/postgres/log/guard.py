@@ -57,7 +57,10 @@ async def take_first_place(sql_address: SqlAddress, connect: Callable[[], Awaita
             if await writer.connected() and await _first(connection) == writer.backend:
                 return writer
             writer.close()
-    raise PromotionFailed("walsenders of others keep the log writer from the first place; see who may replicate")
+    raise PromotionFailed(
+        "other replication clients keep the agent from becoming the synchronous standby; "
+        "check which roles have REPLICATION"
+    )
 
 
 async def _first(connection: Session) -> object:

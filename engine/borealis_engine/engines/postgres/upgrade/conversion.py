@@ -98,7 +98,7 @@ class PostgresUpgrade:
             require_wrapped(self._new.path("postgres"))
             if copied != COPIED:  # it reads the other folders itself, and their pages may be evicted
                 require_wrapped(self._new.path("pg_upgrade"))
-        tell("looking for obstacles")
+        tell("checking whether the database can be upgraded")
         with sql_errors():
             survey = await take_survey(server.sql_address, conversion.origin)
         if obstacles := [*self._blockers, *list_blockers(survey, self._installation, self._new.major)]:
