@@ -68,8 +68,9 @@ class Memories:
         before = self._requested.get(key, {})
         self._requested[key] = {kind: before.get(kind, (lsn, now)) for kind in kinds}
 
-    def forget_waits(self, key: ClusterKey) -> None:
-        """Forget the storage node outage durations of a cluster that was deleted."""
+    def forget_cluster(self, key: ClusterKey) -> None:
+        """Forget a deleted cluster, so that a new one with its name inherits nothing."""
+        self._asked.pop(key, None)
         self._waits.pop(key, None)
         self._requested.pop(key, None)
         self._blocked.pop(key, None)

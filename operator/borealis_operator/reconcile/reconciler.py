@@ -127,7 +127,7 @@ class Reconciler:
         except NotFound:
             metrics.CLUSTERS.forget(key)
             self._conflicts.pop(key, None)
-            self._memories.forget_waits(key)
+            self._memories.forget_cluster(key)
             self.writers.forget_writer(key)
             return INVALID_S
         except KubeError as error:
