@@ -245,7 +245,7 @@ class PostgresServer:
                 raise too_low from error
             if _give_up_if_lacking(self):
                 raise AttachFailed(self.feed.records.gone) from error
-            raise StartFailed(str(error), "; ".join(tuple(tail))) from error
+            raise StartFailed(str(error), crash.text or "; ".join(tuple(tail))) from error
         self._watches.append(start_task(self.slots.keep_bounded(), "the watch over replication slots"))
 
     async def stop(self, grace: float = STOP_GRACE_S) -> None:

@@ -29,7 +29,7 @@ from borealis_engine.instance.sql_engine.engine import SqlEngine
 from borealis_engine.instance.sql_engine.major_upgrade import Conversion, MajorUpgrade
 from borealis_engine.instance.sql_engine.setup import InstanceSetup, Purpose
 from borealis_engine.service.host.account import make_private
-from borealis_engine.service.host.errors import BinariesMissing, UpgradeBlocked
+from borealis_engine.service.host.errors import BinariesMissing, StartFailed, UpgradeBlocked
 from borealis_engine.volume.client.blob_stream import BlobStream
 from borealis_engine.volume.client.errors import ImageNotMade
 from borealis_engine.volume.client.log.leadership import Leadership
@@ -47,6 +47,7 @@ ATTEMPTS: Final = 3  # per process
 SWITCH_S = 90.0
 SWITCH_FACTOR = 4
 NEW_DIRECTORY: Final = 64 << 20  # bytes of an empty database, which is written without waiting for the cache
+LONGEST_TAIL: Final = 600  # characters of a server's log in the status
 NO_SPACE: Final = (
     "the storage nodes have no free space for the new page image: raise spec.storage.maxSize, or enlarge the claims"
 )
@@ -134,7 +135,7 @@ class Upgrader:
                     await (self._upgrade(stack) if self._task.source else self._backtrack(stack))
                     return
                 except Exception as error:
-                    reason = str(error) or type(error).__name__
+                    reason = explain_failure(error)
                     log.warning("could not change major version: %s", reason, exc_info=not isinstance(error, FAILURES))
                     if isinstance(error, UpgradeBlocked | BinariesMissing) or not left:
                         obstacles = error.obstacles if isinstance(error, UpgradeBlocked) else (reason,)
@@ -261,3 +262,11 @@ class Upgrader:
     def _report(self, **changes: object) -> None:
         self._status = replace(self._status, **changes)  # type: ignore[arg-type]
         self._on_change()
+
+
+def explain_failure(error: Exception) -> str:
+    """Return why an attempt failed. Quote a server that did not start, because its log is deleted with the pod."""
+    reason = str(error) or type(error).__name__
+    if isinstance(error, StartFailed) and error.log_tail not in reason:
+        return f"{reason}: {error.log_tail[:LONGEST_TAIL]}"
+    return reason
