@@ -33,6 +33,7 @@ TAKEN = {
     "engines/mysql/log/applier.py": (1, "look takes its result"),
     "instance/agent/travel/resync.py": (1, "it only waits for an event"),
     "instance/agent/takeover.py": (1, "unless_ended awaits it"),
+    "instance/agent/upgrade/upgrader.py": (2, "unless_pages_lost takes the result; the other only waits for an event"),
     "offsite/regions/gateway.py": (1, "it only waits for an event"),
     "offsite/regions/log_stream.py": (1, "frames takes its result"),
     "offsite/regions/relay.py": (2, "_relay awaits it; _race takes the result of the first that ends"),

@@ -149,6 +149,7 @@ async def test_a_lost_blob_gives_an_error_and_stops_the_server(cached):
     cached.store.blobs.clear()
     assert await cached.run(FAILS.format(FIRST, 0)) == "EIO"
     await cached.is_halted.wait()
+    assert cached.cache.has_lost_pages.is_set()
 
 
 async def test_outdated_copies_are_compacted(cached, monkeypatch):

@@ -12,10 +12,10 @@ import logging
 import secrets
 import shutil
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager
 from dataclasses import replace
-from typing import Final
+from typing import Any, Final
 
 from borealis_engine.contract.status import InstanceStatus, Role
 from borealis_engine.contract.upgrade import CutoverRequest, UpgraderStage, UpgraderStatus, UpgraderTask
@@ -26,7 +26,7 @@ from borealis_engine.instance.agent.travel.branching import DRAFT, Branching, Ov
 from borealis_engine.instance.agent.travel.origin import VolumeOrigin
 from borealis_engine.instance.agent.travel.restoration import FAILURES, Restored, recover_point, restore_point
 from borealis_engine.instance.sql_engine.engine import SqlEngine
-from borealis_engine.instance.sql_engine.major_upgrade import Conversion, MajorUpgrade
+from borealis_engine.instance.sql_engine.major_upgrade import Conversion, Converted, MajorUpgrade
 from borealis_engine.instance.sql_engine.setup import InstanceSetup, Purpose
 from borealis_engine.service.host.account import make_private
 from borealis_engine.service.host.errors import BinariesMissing, StartFailed, UpgradeBlocked
@@ -39,7 +39,7 @@ from borealis_engine.volume.core.journal import NOBODY
 from borealis_engine.volume.core.leading.fault_detection import MemberHealth
 from borealis_engine.volume.core.placement import largest_blob
 from borealis_engine.volume.core.point import Point
-from borealis_engine.volume.transport.tasks import start_task, stop_tasks
+from borealis_engine.volume.transport.tasks import race, start_task, stop_tasks
 
 log = logging.getLogger(__name__)
 ATTEMPTS: Final = 3  # per process
@@ -210,7 +210,8 @@ class Upgrader:
             tell=self._tell,
             is_rehearsal=epoch == NOBODY,
         )
-        converted = await upgrade.convert(replica.server, conversion)
+        lost = replica.cache.has_lost_pages if replica.cache else asyncio.Event()
+        converted = await unless_pages_lost(lost, upgrade.convert(replica.server, conversion))
         self._online_s = converted.online_s
         self._report(message="making the page image", notes=converted.notes)
         await asyncio.to_thread(recovered.capture.follow_links, converted.data)
@@ -270,3 +271,15 @@ def explain_failure(error: Exception) -> str:
     if isinstance(error, StartFailed) and error.log_tail not in reason:
         return f"{reason}: {error.log_tail[:LONGEST_TAIL]}"
     return reason
+
+
+async def unless_pages_lost(lost: asyncio.Event, work: Coroutine[Any, Any, Converted]) -> Converted:
+    """Run a conversion. Cancel it and raise ImageNotMade as soon as `lost` is set.
+
+    The cache halts only the old version's server. The new mysqld may hang after a failed read instead of exiting.
+    """
+    converting = asyncio.create_task(work)
+    await race(converting, asyncio.create_task(lost.wait()))
+    if lost.is_set():
+        raise ImageNotMade("the storage nodes have lost pages that were spilled during the upgrade")
+    return converting.result()

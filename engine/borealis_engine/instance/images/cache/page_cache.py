@@ -56,6 +56,7 @@ class PageCache:
     def __init__(self, files: TrackedFiles, rules: FileRules, image: ImagePages | None, store: SpillStore) -> None:
         self.spilled = SpilledPages(store)
         self.faults = PageFaults(files, PageSources(image, self.spilled))
+        self.has_lost_pages = asyncio.Event()  # set within `serve`, and never cleared
         self._files = files
         self._rules = rules
         self._eviction = Eviction(self.faults, self.spilled)
@@ -190,6 +191,7 @@ class PageCache:
 
         async def halt_after_loss() -> None:
             log.error("spilled pages are lost, so the instance restarts from a page image: %s", await lost.get())
+            self.has_lost_pages.set()
             await halt()
 
         self.spilled.on_lost = lost.put_nowait
