@@ -21,7 +21,7 @@ def require_address(name: str, value: str) -> None:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ResignationRequest(JsonValue):
-    """Asks a writer to stop. Agents of 0.3.0 ignore the request's body."""
+    """The operator's request that an instance step down as the writer. Agents of release 0.3.0 ignore its fields."""
 
     successor: str = ""  # the address of the candidate that receives its clients; empty: stop immediately
 

@@ -45,7 +45,7 @@ class TableChange(JsonValue):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FoundTransaction(JsonValue):
-    """A committed transaction."""
+    """A committed transaction that a search of the log for destructive changes has found."""
 
     committed_at: float  # by the writer's clock, in seconds since 1970
     position: int  # an LSN at which the database lacks this transaction, and has the earlier ones

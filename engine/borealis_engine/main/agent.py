@@ -96,7 +96,7 @@ async def list_host_patterns(instance: Instance, body: bytes) -> Reply:
 
 
 async def depart(instance: Instance, body: bytes) -> Reply:
-    """Handle the request that the writer resign so that an upgrader can take over."""
+    """Handle the request that the writer resign, so that the pod that runs a major upgrade can lead the volume."""
     try:
         return Reply(status=202 if instance.departure.request(DepartureRequest.from_json(body)) else 409)
     except (TypeError, ValueError) as error:

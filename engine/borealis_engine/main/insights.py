@@ -19,6 +19,9 @@ def open_insights(
     """Return the HTTP routes for database load and performance history, and a context manager that records the history.
 
     A pod without an access token for these routes, such as the materializer, records no history.
+
+    `attachment` manages the instance's database server. `refresh` is called to update the agent's commit counters
+    before they are recorded.
     """
     token = Environment().text(ENV_INSIGHTS_TOKEN, "", "")
     load = attachment.counters.load

@@ -1,4 +1,4 @@
 """Infrastructure for all long-running programs, including the operator: JSON logging and hardened listening ports.
 
-Of the engine, this package imports only `contract`.
+The only other package of `borealis_engine` that this one imports is `contract`.
 """

@@ -167,7 +167,7 @@ def object_response(
 
 
 def list_response(request: web.Request, resource: Resource, items: list[Object], *, version: int) -> web.Response:
-    """Return the response with a list of objects."""
+    """Return the HTTP response to a list request. `version` is the list's resourceVersion."""
     wanted = accepted_form(request)
     items = [events.from_core(resource, o) for o in items]
     if wanted == "Table":

@@ -57,4 +57,4 @@ class Changes(threading.Thread, ABC):
 
     @abstractmethod
     def _judge(self, error: Exception) -> tuple[str, bool]:
-        """Return the code of a driver's error, and whether a failover may cause it."""
+        """Return a database driver's error code, and whether that error is to be expected during a failover."""

@@ -1,4 +1,4 @@
-"""Searches the pod logs of a soak for published page images, alarms and unexpected errors."""
+"""Searches the pod logs of a soak test for published page images, crashes, corruption and unexpected errors."""
 
 import json
 import re
@@ -40,7 +40,10 @@ def find_made(state: Path) -> set[str]:
 
 
 def find_attached(state: Path, pod: str = "*") -> list[str]:
-    """Return the names of the page images from which instances started, according to the logs. The first is "0"."""
+    """Return the names of the page images from which instances started, according to the logs.
+
+    The volume's initial page image has the name "0".
+    """
     return list(_find(_ATTACHED, state, pod))
 
 

@@ -51,7 +51,7 @@ class RootCommand(TyperGroup):
         return command
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
-        """Write the list of commands for `--help`, without loading those that have a summary."""
+        """Write the list of commands for `--help`. A command is imported only if it has no registered summary."""
         rows = [
             (name, each.summary or self.get_command(ctx, name).get_short_help_str(formatter.width))
             for name, each in self.late.items()

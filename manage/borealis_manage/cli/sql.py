@@ -123,7 +123,11 @@ def _allow_one(**options: object) -> None:
 def connecting(
     client: ApiClient, cluster: str, *, reader: bool, custom: str = "", instance: str = "", database: str = ""
 ) -> Iterator[tuple[Login, Trust]]:
-    """Yield the login and the TLS settings with which a client on this machine can connect during the block."""
+    """Yield the login and the TLS settings with which a client on this machine can connect during the block.
+
+    The login leads to the writer, unless `reader` selects the reader endpoint, `custom` names a custom endpoint, or
+    `instance` names an instance.
+    """
     live = clusters.select_cluster(client, client.namespace, cluster)
     endpoint = access.choose_endpoint(live, custom=custom, instance=instance)
     with (
@@ -150,7 +154,10 @@ def run_client(
     stop_on_error: bool = False,
     form: Format | None = None,
 ) -> None:
-    """Run the engine's client program with the user's `arguments`, or else the built-in client."""
+    """Run psql or mysql with the SQL `commands` and the user's `arguments`.
+
+    The built-in client is used instead if that program is not installed, or an output format `form` is requested.
+    """
     for name in ("PGSERVICE", "PGHOSTADDR"):  # libpq would prefer them to the login's host, and send the password there
         os.environ.pop(name, None)
     if script and script.is_file():  # a pipe can be read only once

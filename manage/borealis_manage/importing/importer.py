@@ -156,7 +156,7 @@ def explain_late_argument(argument: Argument, value: str = "") -> CommandError:
 
 
 def require_no_writers(writers: Sequence[str]) -> None:
-    """Raise CommandError if the source has sessions that may write."""
+    """Raise CommandError unless `writers`, the sessions that may still write on the import's source, is empty."""
     if writers:
         raise InvalidState(
             f"the source has sessions that may write ({name_some(writers)})",

@@ -29,7 +29,10 @@ S = TypeVar("S", bound=_Connectable)
 
 
 def work(request: str, show: Callable[[str], None]) -> str:
-    """Run the table or database restore that the JSON `request` describes, and return its result as JSON."""
+    """Run the table or database restore that the JSON `request` describes, and return its result as JSON.
+
+    `show` receives progress messages.
+    """
     try:
         with tempfile.TemporaryDirectory() as folder:
             return _restore(RestoreOrder.from_json(request), Path(folder), show).to_json()
@@ -40,7 +43,9 @@ def work(request: str, show: Callable[[str], None]) -> str:
 
 def _restore(order: RestoreOrder, folder: Path, show: Callable[[str], None]) -> RestoreResult:
     def reach(describe: Callable[[str, WriterAddress, str, Path], S], label: str, writer: WriterAddress) -> S:
-        """Wait until the temporary clone or the live cluster accepts connections.
+        """Wait until `writer`, of the temporary clone or of the live cluster, accepts connections.
+
+        Return the connection parameters that `describe` builds. `label` names the server in messages.
 
         The clone may still be starting, and a NetworkPolicy takes a moment to admit this new pod.
         """

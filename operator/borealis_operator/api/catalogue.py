@@ -42,7 +42,7 @@ class Catalogue:
     default_major: str = ""  # default major version of new clusters; ignored if it has no image
 
     def list_majors(self, engine: EngineProfile) -> list[str]:
-        """Return the engine's majors that have an image, oldest first; ConfigInvalid if there is none."""
+        """Return the engine's major versions that have a container image, oldest first, or raise ConfigInvalid."""
         if majors := [major for major in engine.versions if major in self.images]:
             return majors
         remedy = f'add one for "{engine.usual}" to engine.images of the chart'
@@ -77,7 +77,7 @@ def name_image(major: str, variant: str) -> str:
 
 
 def parse_catalogue(text: str) -> Catalogue:
-    """Parse `BOREALIS_ENGINE_IMAGES`, a JSON object from major to image; ConfigInvalid if it is anything else."""
+    """Parse `BOREALIS_ENGINE_IMAGES`, a JSON map of major versions to container images, or raise ConfigInvalid."""
     example = POSTGRESQL.usual
     remedy = f'give a JSON object such as {{"{example}": "image:tag"}} with majors of {", ".join(ENGINE_OF)}'
     try:

@@ -44,7 +44,10 @@ class Origin:
 
 
 def parse_source(spec: Raw, *, created: float = 0.0) -> Source | None:
-    """Parse `spec.source`, the data to clone or restore; None if unset. ConfigInvalid names an invalid field."""
+    """Parse `spec.source`, the data to clone or restore; None if unset. ConfigInvalid names an invalid field.
+
+    `created` is the DBCluster's creation time, to which a relative time such as -5m refers.
+    """
     if not spec.get("source"):
         return None
     given = section(spec, "source")

@@ -1,4 +1,4 @@
-"""The test double of upgraders, and of the major version of the volume."""
+"""A test double that simulates the pods that run major upgrades, and the major version of the volume's data."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
@@ -55,7 +55,10 @@ class FakeUpgrades:
     def run(
         self, pods: Iterable[Object], statuses: dict[str, InstanceStatus | StorageStatus], *, epoch: int, lsn: int
     ) -> int:
-        """Advance the pods by one step, and return the volume's latest epoch."""
+        """Advance each simulated upgrade by one step, updating `statuses`, and return the volume's latest epoch.
+
+        `epoch` and `lsn` are the volume's epoch and log position before the step.
+        """
         for pod in pods:
             uid = pod["metadata"]["uid"]
             major = read_variable(pod, ENV_ENGINE_VERSION)

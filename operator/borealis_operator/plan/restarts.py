@@ -1,6 +1,6 @@
 """Decide when planned restarts may happen, and in which order pods take a new engine image (decision 090).
 
-Only rollouts ask this module. Repairs and failovers never wait for a window.
+These rules apply only to rolling restarts. Repairs and failovers never wait for the maintenance window.
 """
 
 from collections.abc import Iterable
@@ -93,7 +93,10 @@ def image_of(facts: Facts, pod: Pod) -> str:
 
 
 def find_outdated(facts: Facts, pods: Iterable[Pod]) -> list[Pod]:
-    """Return the live pods, except upgraders, whose engine image differs from the one that a new pod would get."""
+    """Return the pods whose engine image differs from the one that a new pod would get.
+
+    Pods that are terminating or have terminated are omitted, as are the temporary pods that run a major upgrade.
+    """
     image = facts.cluster.spec.image
     lasting = (pod for pod in pods if pod.component != UPGRADER)
     return [pod for pod in lasting if image and not pod.terminating and not pod.over and image_of(facts, pod) != image]
@@ -106,7 +109,7 @@ def describe_upgrade(facts: Facts, *pods: Pod) -> str:
 
 
 def describe_stall(facts: Facts) -> str:
-    """Return a wait message if the status reports a pod that fails to start with the new image; otherwise empty."""
+    """Return why restarts must wait if a pod fails to start with the new engine image; otherwise empty."""
     stalled = facts.cluster.status.condition(UPGRADE_HEALTHY)
     return f"waits for the pod that condition {UPGRADE_HEALTHY} names" if stalled else ""
 
@@ -122,7 +125,10 @@ def await_storage(facts: Facts, *, behind: str) -> str:
 
 
 def await_volume(facts: Facts, *, behind: str) -> str:
-    """Return why instances must wait for the storage nodes or materializer to get a new container image, or ""."""
+    """Return why the instances cannot get a new container image yet, or "".
+
+    The storage nodes and the materializer get it first. `behind` describes the storage nodes that have not caught up.
+    """
     if not describe_upgrade(facts, *facts.instance_pods):
         return ""
     materializers = [pod for pod in facts.materializer_pods if not pod.terminating]

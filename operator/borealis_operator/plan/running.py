@@ -165,7 +165,7 @@ def _stuck(pod: Manifest, container: Mapping[str, Any], reason: str, now: float)
 
 
 def _may_relapse(pod: Manifest, now: float) -> bool:
-    """Return whether an unready pod may still have a problem that its status does not show at the moment."""
+    """Return whether a pod is unready, and so new or so often restarted that an earlier problem may reappear."""
     containers = section(pod, "status").get("containerStatuses") or ()
     if any(c.get("ready") for c in containers):
         return False

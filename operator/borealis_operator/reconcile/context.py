@@ -1,4 +1,4 @@
-"""A context variable with the cluster of the running pass, for log records that do not name one."""
+"""A context variable with the DBCluster that is being reconciled, which is added to log messages that name none."""
 
 from contextvars import ContextVar
 from typing import Final

@@ -21,7 +21,7 @@ def parse_part(kind: type[T], raw: Mapping[str, Any]) -> T:
 
 
 def name_key(field: Field[Any]) -> str:
-    """Return the key that a field has in the status."""
+    """Return the JSON key of a dataclass field in a Kubernetes status. By default it is the name in camel case."""
     first, *others = field.name.split("_")
     return str(field.metadata.get(KEY) or first + "".join(map(str.capitalize, others)))
 

@@ -29,7 +29,7 @@ class OperationState:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MaintenanceEntry:
-    """A pending maintenance action: pod restarts with a common cause, or a shorter retention period."""
+    """A pending maintenance action: either restarting some pods for one reason, or shortening a retention period."""
 
     action: str = ""
     description: str = ""

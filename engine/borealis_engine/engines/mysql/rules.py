@@ -44,7 +44,7 @@ class MysqlRules:
 
     @property
     def heeded(self) -> bool:
-        """Return whether mysqld has loaded the preloaded library."""
+        """Return whether mysqld has loaded Borealis's LD_PRELOAD library."""
         return bool(self._table.users)
 
     @property

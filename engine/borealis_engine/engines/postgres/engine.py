@@ -63,7 +63,10 @@ class PostgresEngine:
         return Catalogue(self._binaries, setup).vet(parameters)
 
     def try_parameters(self, setup: InstanceSetup, parameters: Mapping[str, str], *, alone: bool) -> Mapping[str, str]:
-        """Return the parameters that prevent PostgreSQL from starting, by trying them on a scratch database."""
+        """Return the parameters that prevent PostgreSQL from starting, by trying them on a scratch database.
+
+        Each is mapped to the reason. Unless `alone` is set, the instance's own server is running and needs its memory.
+        """
         return find_culprits(self._binaries, setup, parameters, alone=alone)
 
     def hide_literals(self, statement: bytes) -> str:
@@ -94,6 +97,9 @@ class PostgresEngine:
     def relocate(
         self, data: Path, start: Lsn, epoch: Epoch, *, system_identifier: int, log: LogFormat, lowest: Lsn
     ) -> Relocation:
-        """Rewrite a cleanly shut down data directory so that its WAL continues at `start`, on timeline `epoch`."""
+        """Rewrite a cleanly shut down data directory so that its WAL continues at `start`, on timeline `epoch`.
+
+        The new WAL consists of one checkpoint record. It ends above `lowest`, the LSN that the shutdown returned.
+        """
         major = self._binaries.major
         return relocate(data, start, epoch, system_identifier=system_identifier, major=major, log=log, lowest=lowest)

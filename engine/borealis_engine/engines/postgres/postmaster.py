@@ -114,10 +114,10 @@ def clear_sockets(run: Path) -> None:
 
 
 def explain_shortage(command: Sequence[str], account: Account | None, *, data: Path, buffers: int) -> str:
-    """Return why PostgreSQL would take too much shared memory, or an empty string. This blocks.
+    """Return an error message if PostgreSQL would need too much shared memory beside its buffers, or else "".
 
     `command` starts PostgreSQL in `data`, and `buffers` is its shared_buffers in bytes. Raise CommandFailed if
-    PostgreSQL refuses the command itself.
+    PostgreSQL refuses the command itself. This function blocks.
     """
     needs = int(LAUNCHER.run([*command, "-C", "shared_memory_size"], account, cwd=data)) * MIB - buffers
     if needs <= (most := memory() // MEMORY_SHARE):

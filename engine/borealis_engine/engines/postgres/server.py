@@ -195,7 +195,11 @@ class PostgresServer:
     async def start(
         self, environment: Mapping[str, str], on_text: Callable[[str], object], while_closed: WhileClosed
     ) -> None:
-        """Start PostgreSQL as a standby that streams WAL from the agent, and wait until it accepts connections."""
+        """Start PostgreSQL as a standby that streams WAL from the agent, and wait until it accepts connections.
+
+        `on_text` receives the lines of the server log. `while_closed` is called repeatedly, with the reason, while the
+        server replays WAL but refuses connections.
+        """
         if not directory.startable(self._data):
             raise AttachFailed(f"{self._data} is not the data directory of a standby; it would open read-write")
         setup = self._setup
@@ -318,12 +322,16 @@ class PostgresServer:
         return quiesced(self.sql_address)
 
     async def check_integrity(self, tell: Callable[[str], None]) -> None:
-        """Run amcheck on every database."""
+        """Run amcheck on every database, passing progress messages to `tell`."""
         with sql_errors():
             await require_intact(self.sql_address, tell=tell)
 
     async def shut_down(self, *, is_current: bool = False) -> Lsn:
-        """Shut PostgreSQL down cleanly, and return the LSN of the shutdown checkpoint."""
+        """Shut PostgreSQL down cleanly, and return the LSN of the shutdown checkpoint.
+
+        `is_current` means that the server is the writer. Otherwise it holds a restored copy of the database, whose
+        logical replication subscriptions are disabled first.
+        """
         if is_current:
             await recovery.flush_buffers(self.sql_address)
         else:
@@ -425,7 +433,11 @@ def _may_be_slow(purpose: Purpose, folder: Path) -> bool:
 def _prepare_slots(
     server: PostgresServer, setup: InstanceSetup, data: Path, environment: Mapping[str, str]
 ) -> LastingSlots | None:
-    """Set up persistent slots if this server may become the writer, or makes page images. Otherwise return None."""
+    """Set up the preservation of replication slots across failovers.
+
+    Return None if the server can neither become the writer nor makes page images, or if Borealis's LD_PRELOAD library
+    is missing.
+    """
     keeps_slots = shared_lease.VARIABLE in environment or server.configuration.purpose is Purpose.IMAGES
     if not (keeps_slots and LIBRARY.exists()):
         return None

@@ -1,4 +1,4 @@
-"""Renders PostgreSQL's configuration: fixed settings, limits, and the user's parameters. Pure.
+"""Renders PostgreSQL's configuration: fixed settings, limits, and the user's parameters. It does no I/O.
 
 In postgresql.conf the user's parameters come before Borealis's own, so that they could not replace one even if they
 were not filtered. Settings that protect durability are on PostgreSQL's command line. It overrides every file, so
@@ -217,7 +217,7 @@ def render_configuration(configuration: PostgresConfiguration) -> str:
 
 
 def command_line(major: int, *, has_clients: bool = True, is_hot: bool = True) -> list[str]:
-    """Return the arguments of `postgres` other than its data directory.
+    """Return the arguments of `postgres` other than its data directory. `is_hot` sets `hot_standby`.
 
     A server without clients, such as the materializer, does not get the user's parameters. Its arguments must therefore
     let it replay WAL regardless of the parameters with which that WAL was written.

@@ -6,7 +6,7 @@ New transactions become read-only, and running write statements are cancelled.
 
 Space is also reserved for the next page image, because only an image frees log and dropped tables (decision 135).
 
-`Brake` decides and is pure; `SpaceKeeper` acts.
+`Brake` decides when to stop and resume writes, without I/O. `SpaceKeeper` applies its decisions to the server.
 """
 
 import asyncio

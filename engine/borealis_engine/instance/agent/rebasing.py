@@ -1,10 +1,11 @@
 """Switches a running instance to newer page images, which frees its spilled pages and its older image (decision 129).
 
-Each round starts tracking writes (the fence), waits for the transactions running at that moment, waits for an image
-that begins after they ended, and re-bases the cache onto that image. An instance whose data fits its disk does nothing.
+Each switch starts recording which pages are written, waits for the transactions running at that moment, waits for an
+image that begins after they ended, and makes that image the disk cache's source of missing pages. An instance whose
+data fits its disk does nothing.
 
-Invariant: an image is used only if it lies in the replica's own history, begins at or after the position at which the
-fence's transactions had ended, and ends at or before the replica's present position.
+Invariant: an image is used only if it lies in the replica's own history, begins at or after the position at which those
+transactions had ended, and ends at or before the replica's present position.
 """
 
 import logging
@@ -37,7 +38,7 @@ REQUESTS_S: Final = (10.0, 30.0, 120.0, 600.0)
 
 
 class ImageRequests:
-    """Decides when to request a page image after a bulk load, since an idle volume makes none by itself. Pure."""
+    """Decides when to request a page image after a bulk load, since none is made automatically without new log."""
 
     def __init__(self) -> None:
         self._spilled = 0

@@ -1,7 +1,9 @@
-"""Failover without the operator: a reader campaigns when the writer is gone. The I/O around `core.leading.elector`.
+"""Failover without the operator: a reader starts an election when the writer is gone.
 
-Invariant: only a reader that is caught up and has not diverged campaigns, and only if the operator's last `Turn` allows
-it. The `Turn` survives a container restart, except in a global database, where another region may have taken over.
+`core.leading.elector` makes the decision, and this module does the I/O.
+
+Invariant: a reader campaigns only if it is caught up, has not diverged, and has the operator's permission (`Turn`).
+That permission survives a container restart, except in a global database, where another region may have taken over.
 """
 
 import asyncio

@@ -1,14 +1,15 @@
 """Encrypts and decrypts the contents of blobs, with AES-256-GCM (decision 080).
 
-Each attempt at a capture derives a key of its own from the volume's data key and a random salt. The manifest names the
-key of each blob, so an image may have blobs of many captures and of several data keys. A sealed chunk, list of extents
-or bucket is its nonce, its ciphertext and its tag.
+Each attempt to create a page image derives its own key from the volume's data key and a random salt. The manifest names
+the key of each blob, so an image may have blobs of many attempts and of several data keys. The unit of encryption is a
+chunk of pages, a file's list of extents, or a hash bucket of the file list. Each is stored as nonce, ciphertext and
+authentication tag.
 
 Invariants:
-- A nonce counts the messages of one key, and no key outlives its `BlobEncryptor`. So no pair of them is used twice.
-- A message is authenticated with its place in the image as associated data, and a capture writes one per place.
-  The manifest's tag covers the key of each blob, itself or through the SHA-256 of a shard. So nothing can be moved, or
-  replaced by an older version, unnoticed.
+- Nonces are a counter for each key, and no key outlives its `BlobEncryptor`. So no nonce is reused with the same key.
+- A unit is authenticated with its position in the image as associated data, and an attempt writes each position once.
+  The manifest's tag covers the key of each blob, directly or through the SHA-256 of a shard. So nothing can be moved,
+  or replaced by an older version, unnoticed.
 """
 
 import hashlib
@@ -42,7 +43,7 @@ class ImageUndecryptable(ManifestMalformed):
 
 
 def bucket_place(number: int) -> str:
-    """Return the associated data (AAD) that identifies a bucket of the file tree."""
+    """Return the associated data (AAD) that identifies one hash bucket of a page image's list of files."""
     return f"bucket {number}"
 
 
@@ -56,7 +57,7 @@ def _chunk_place(path: str, extent: int, number: int) -> str:
 
 
 class BlobEncryptor:
-    """Encrypts everything that one capture attempt writes, under a key of its own. Thread-safe."""
+    """Encrypts the blobs of one attempt to create a page image, with a key unique to that attempt. Thread-safe."""
 
     def __init__(self, keys: KeyRing) -> None:
         self.name = KeyName(key_id=keys.current_id, salt=os.urandom(SALT_BYTES))
@@ -65,7 +66,7 @@ class BlobEncryptor:
         self._lock = threading.Lock()
 
     def seal(self, place: str, data: bytes | memoryview) -> bytes:
-        """Encrypt `data`, authenticating `place` as associated data."""
+        """Encrypt `data`. `place` names its position in the page image, and is authenticated as associated data."""
         with self._lock:
             nonce = next(self._nonces).to_bytes(NONCE_BYTES)
         return nonce + self._cipher.encrypt(nonce, data, place.encode())
@@ -79,7 +80,10 @@ class BlobDecryptor:
     """Decrypts the blobs of one page image. Thread-safe."""
 
     def __init__(self, manifest: Manifest, keys: KeyRing | None) -> None:
-        """Check the tag of an encrypted manifest, and that `keys` has all its data keys. Raise ImageUndecryptable."""
+        """Prepare to decrypt the page image that `manifest` describes.
+
+        Raise ImageUndecryptable if the manifest fails authentication, or `keys` lacks a data key that the image uses.
+        """
         assert manifest.encryption is not None
         self.names = dict(manifest.encryption.keys)  # by blob; see `learn`
         if keys is None:
@@ -127,7 +131,11 @@ class BlobDecryptor:
 def seal_manifest(
     manifest: Manifest, names: Mapping[str, KeyName], keys: KeyRing, shard_key_ids: frozenset[bytes] = frozenset()
 ) -> Manifest:
-    """Return the manifest with its authentication tag. `names` identifies the key of each blob listed inline."""
+    """Return the manifest with its authentication tag.
+
+    `names` identifies the key of each blob that the manifest lists directly. `shard_key_ids` are the IDs of the data
+    keys of the blobs that it lists through shards.
+    """
     tag = keys.seal(_MANIFEST, _digest(manifest, names, shard_key_ids))
     return replace(manifest, encryption=Encryption(keys=names, tag=tag, shard_key_ids=shard_key_ids))
 

@@ -1,4 +1,4 @@
-"""The pace of page images while a volume is full (decision 135). Pure."""
+"""Decides how often to trigger page images that free space on a full volume (decision 135). It does no I/O."""
 
 from typing import Final
 

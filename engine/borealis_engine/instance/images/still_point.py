@@ -1,4 +1,4 @@
-"""The position of a replica whose files do not change, so that an image can be made of them."""
+"""The log position at which a replica is paused, so that its files can be copied into a page image."""
 
 from dataclasses import dataclass
 

@@ -30,7 +30,7 @@ class FileEdit:
 
 
 class TreeWriter:
-    """Copies the changed pages of one directory."""
+    """Copies the changed pages of a data directory into the blobs of a new page image."""
 
     def __init__(self, data: Path, rules: FileRules, last: FileTree, blobs: BlobWriter, lazy: LazyFiles) -> None:
         self._data = data

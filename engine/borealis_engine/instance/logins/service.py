@@ -1,4 +1,4 @@
-"""The thread that checks tokens for the servers of one process, which ask it over a port on the loopback.
+"""The agent's thread that verifies login tokens. The database server sends them to it on a loopback port.
 
 Invariant: token checks never run on the main event loop, where they could delay the renewal of the writer's lease. The
 thread has its own event loop, and each connection to it has a deadline. A server refuses the login if the thread does
@@ -33,7 +33,7 @@ Responder: TypeAlias = Callable[[asyncio.StreamReader, asyncio.StreamWriter, Che
 
 
 class LoginService:
-    """The token checking service. It listens from its creation until it is closed or the process exits."""
+    """Verifies login tokens for the database server. It listens until it is closed or the process exits."""
 
     def __init__(
         self, respond: Responder, on_attempt: Callable[[str, LoginAttempt], None], policy: LoginPolicy
@@ -57,9 +57,10 @@ class LoginService:
 
     @property
     def faults(self) -> Mapping[str, str]:
-        """Return the errors that prevent token checks, by spec field.
+        """Return the errors that prevent the verification of login tokens, keyed by the DBCluster's spec field.
 
-        Until the newest login policy has been applied, the result has an empty message, which means not checked yet.
+        Until the newest login policy has been applied, the result is one entry with an empty message, which means that
+        the errors are not known yet.
         """
         checker = self._checker
         return checker.faults if checker and checker.policy is self._policy else {ENABLE_FIELD: ""}

@@ -1,4 +1,4 @@
-"""Applies declared databases and roles in dependency order. A failure of one does not prevent the others."""
+"""Applies Database and DatabaseRole resources in dependency order. A failure of one does not prevent the others."""
 
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -10,16 +10,19 @@ from borealis_engine.service.host.errors import SpecInvalid
 
 
 class Catalog(Protocol):
-    """Reconciles the databases and roles on a writer. No method writes if the catalog already matches the declaration.
+    """Applies Database and DatabaseRole resources on a writer. No method writes if the server already matches them.
 
-    SpecInvalid names the field and the remedy. No method drops what was not created or adopted by a declaration.
+    SpecInvalid names the field and the remedy. No method drops anything that such a resource did not create or adopt.
     """
 
     async def keep_database(self, database: DeclaredDatabase) -> None:
-        """Create or adopt a database."""
+        """Create the database of a Database resource, or take over an existing one if `spec.adopt` is set."""
 
     async def keep_role(self, role: DeclaredRole) -> None:
-        """Create or adopt a role, with its password and privileges. Revoke only what a declaration has granted."""
+        """Create or adopt the role of a DatabaseRole, and set its password and privileges.
+
+        Revoke only privileges that were granted for the DatabaseRole, and not those that users granted by SQL.
+        """
 
     async def drop_role(self, name: str) -> None:
         """Drop a role, but nothing that it owns."""
@@ -29,7 +32,10 @@ class Catalog(Protocol):
 
 
 async def apply_declared(catalog: Catalog, spec: DatabaseSpec) -> dict[str, str]:
-    """Apply all declarations. Return each one's error by its digest; the error is empty if it was applied."""
+    """Apply all Database and DatabaseRole resources in `spec`.
+
+    Return a mapping from the digest of each resource's settings to its error message, which is empty on success.
+    """
     steps: dict[str, Callable[[], Awaitable[None]]] = {}
     for database in spec.databases:
         drop = partial(catalog.drop_database, database.name)

@@ -10,7 +10,7 @@ from borealis_engine.instance.images.replay_rate import ReplayEffort
 
 
 class Wait(Enum):
-    """What replay waits for."""
+    """What a replica's log replay is waiting for, such as more log or a conflicting query."""
 
     LOG = auto()
     QUERY = auto()  # a query on this replica, which the engine cancels after a bounded time

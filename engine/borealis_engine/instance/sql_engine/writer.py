@@ -1,4 +1,4 @@
-"""The protocols of a server that is promoted: its log goes to the volume, and the volume releases its commits.
+"""The interfaces of a database server as the writer: its log goes to the volume, and commits wait for durability.
 
 Invariant: no commit is returned to a client, or seen by another, before the leadership's durable LSN covers it. This
 must fail closed. An engine that cannot prevent such a commit detects it, and ends the leadership within the lease.
@@ -31,8 +31,9 @@ class RunningWrites(Protocol):
 class Provisioner(Protocol):
     """Creates and maintains the users, databases and extensions of the spec on the writer. All methods are idempotent.
 
-    SpecInvalid says what the user has to change. ServerDied and StatementFailed leave the outcome unknown.
-    No method changes the master user's password if the specification is `inherited`.
+    SpecInvalid says what the user has to change. ServerDied and StatementFailed leave the outcome unknown. No method
+    changes the master user's password if `DatabaseSpec.inherited` is set, which means that another region has set the
+    password.
     """
 
     async def apply_spec(self, spec: DatabaseSpec) -> None:
@@ -45,7 +46,10 @@ class Provisioner(Protocol):
         """Restore the master user's password and access, if SQL has changed them."""
 
     async def keep_declared(self, spec: DatabaseSpec) -> Mapping[str, str]:
-        """Apply the declared databases and roles. Return each declaration's error (empty if none) by its digest."""
+        """Apply all Database and DatabaseRole resources in `spec`.
+
+        Return a mapping from the digest of each resource's settings to its error message, which is empty on success.
+        """
 
     async def ensure_extensions(self, spec: DatabaseSpec) -> Mapping[str, str]:
         """Create the missing extensions. Return for each extension why it is not usable, or an empty string."""
@@ -58,7 +62,10 @@ class Provisioner(Protocol):
 
 
 class Writer(Protocol):
-    """A server during one leadership. `Promotion.end_recovery`, `stream_log` and `prove_writable` come first."""
+    """A database server during its tenure as the writer.
+
+    Call `Promotion.end_recovery`, `stream_log` and `prove_writable` before the other methods.
+    """
 
     @property
     def provisioner(self) -> Provisioner:
@@ -66,7 +73,7 @@ class Writer(Protocol):
 
     @property
     def has_host_patterns(self) -> bool:
-        """Whether the address of a client decides which account it gets."""
+        """Whether accounts are matched by the client's address, as with MySQL's `user@host`."""
 
     @property
     def pin(self) -> Pin | None:
@@ -94,7 +101,10 @@ class Writer(Protocol):
         """Return the engine's background tasks for a writer. They are cancelled after the server has stopped."""
 
     def optional_background_tasks(self, members: Members) -> Sequence[Coroutine[Any, Any, None]]:
-        """Return the background tasks that a writer can serve without. They start late after writer failures."""
+        """Return the background tasks that a writer can serve without, such as recording pages for prewarming.
+
+        After repeated writer failures their start is delayed, in case one of them was the cause.
+        """
 
     async def keep_checkpoints(self, members: Members, newest: Callable[[], HeldImage | None]) -> None:
         """Request checkpoints so that a page image can always begin near the end of the log. Runs until cancelled.
@@ -103,7 +113,10 @@ class Writer(Protocol):
         """
 
     async def watch_writes(self, look: Callable[[RunningWrites], Awaitable[None]], every_s: float) -> None:
-        """Pass the running writes to `look` every `every_s` seconds until cancelled. Retry after server errors."""
+        """Call `look` every `every_s` seconds until cancelled. Retry after server errors.
+
+        `look` receives the server's current log position, and a means to cancel write transactions.
+        """
 
     async def await_transactions(self, seconds: float) -> None:
         """Wait up to `seconds` for the currently open transactions to end."""
@@ -117,13 +130,16 @@ class Writer(Protocol):
         """
 
     async def list_host_patterns(self) -> Sequence[str]:
-        """Return the hosts of all accounts, or raise ServerDied or StatementFailed."""
+        """Return the `host` part of each `user@host` account, or raise ServerDied or StatementFailed."""
 
     async def save_counters(self) -> None:
         """Save the table activity counters for the next writer's autovacuum. Raise ServerDied or StatementFailed."""
 
     async def rehearse_drain(self) -> float:
-        """Return the seconds that `drain_consumers` would take, without stopping writes; raise what it would raise."""
+        """Measure the seconds that external replication consumers need to confirm all commits so far.
+
+        This is a trial of `drain_consumers` that does not stop writes. It raises the same errors.
+        """
 
     async def drain_consumers(self, seconds: float) -> None:
         """Block further commits, and return once external replication consumers have confirmed every earlier one.
@@ -132,13 +148,15 @@ class Writer(Protocol):
         """
 
     async def pad_segment(self, size: int) -> None:
-        """Fill the last `size` bytes of the log's segment with records that change nothing.
+        """Pad the current log segment, of which `size` bytes remain, as `pg_switch_wal` does.
 
         Raise ServerDied or StatementFailed if that fails.
         """
 
     async def prepare_pause(self) -> str:
-        """Prepare for a serverless pause: run pending maintenance that a restart would forget, and commit once.
+        """Prepare for a serverless pause: vacuum or analyze changed tables, and commit to make that work durable.
+
+        A restart could forget that this maintenance is due.
 
         Return the reason if the cluster must not pause, otherwise an empty string. Raise ServerDied or StatementFailed
         if that cannot be determined.

@@ -3,9 +3,9 @@
 A Snapshot's hold keeps one page image, and the log from there to the Snapshot's LSN. A restored cluster's loan keeps
 the blobs of one page image.
 
-All times come from the store's clock. A blob's object name includes the copier that wrote it, and a blob that is needed
-again after its deletion gets a new object. So a copier that was frozen and resumes with a stale plan deletes nothing
-that another copier has written since.
+All times come from the store's clock. A blob's object name identifies the backup process that wrote it, and a blob that
+is needed again after its deletion gets a new object. So a process that was frozen and resumes with a stale plan deletes
+nothing that another process has written since.
 """
 
 from collections.abc import Iterable, Mapping, Sequence, Set
@@ -71,7 +71,11 @@ def _find_older(contents: Contents, times: Mapping[str, float], cutoff: float) -
 
 
 async def _remove(contents: Contents, old: Sequence[str], unnamed: Mapping[str, float], *, now: float) -> None:
-    """Delete the `old` page images with their blobs and log, unless Snapshots or restored clusters need them."""
+    """Delete the `old` page images with their blobs and log, unless Snapshots or restored clusters need them.
+
+    `unnamed` maps the blobs that no image references to the time they were written. Those older than ORPHANED_S seconds
+    are deleted too.
+    """
     held = await _find_held(contents)
     spared = {image.object_name for image, _ in held}
     expired = [await contents.forget_image(name) for name in old if name not in spared]
@@ -84,7 +88,10 @@ async def _remove(contents: Contents, old: Sequence[str], unnamed: Mapping[str, 
 
 
 async def _remove_blobs(contents: Contents, expired: Sequence[BackupImage], orphans: Set[str], *, now: float) -> None:
-    """Delete the blobs of `expired` images and the `orphans`, unless another image or a loan references them."""
+    """Delete the blobs of `expired` page images, and the `orphans`: old blobs that no image referenced.
+
+    A blob is kept if a remaining image references it, or an image from which a restored cluster still reads.
+    """
     lent = await find_lent(contents, now=now)  # only now that the descriptions are gone: see `store.loans`
     kept = [*contents.images.values(), *lent]
     indexes = list_indexes(kept)

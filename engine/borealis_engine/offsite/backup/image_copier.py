@@ -105,6 +105,7 @@ class ImageCopier:
         """Sleep until the next check for a page image to copy, but wake early if the database is backtracked.
 
         Commits after a backtrack cannot be restored until a page image from after the backtrack is in the backup.
+        `branch` is the LSN at which the current log branch began, which a backtrack changes.
         """
         until = time.monotonic() + LOOK_S
         while time.monotonic() < until and branch_start(history()) == branch:  # noqa: ASYNC110
@@ -203,7 +204,7 @@ class ImageCopier:
             return image.image.blob if isinstance(image, InitialImage) else await self._images.read_blob(blob)
 
     async def _find_recent_blobs(self) -> dict[str, str]:
-        """Return the folder of each recently written blob, so that the uploads of a crashed copier can be reused."""
+        """Return the backup folder of each recently uploaded blob, to reuse the uploads from before a crash."""
         times = dict[str, float]()
         now = 0.0
         async for page in self._contents.blobs.scan():

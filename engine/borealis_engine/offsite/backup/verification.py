@@ -67,7 +67,10 @@ class Verifier:
         setup: InstanceSetup,
         keys: KeyRing | None = None,
     ) -> None:
-        """Set up the scheduled test restores of the backup at `place`, whose `uid` must be set."""
+        """Set up the scheduled test restores of the backup at `place`.
+
+        `place.uid` must be set, to select one backup. `secret` is the directory with the object store's credentials.
+        """
         self.last = Verification()
         self._place = place
         self._secret = secret

@@ -1,12 +1,14 @@
 """The protocol between gateways: HTTPS with a certificate on both sides, and streams of frames.
 
-    GET /v1/reports            a RegionReport a line: at each change, and at least every HEARTBEAT_S
+    GET /v1/reports            one RegionReport per line: at each change, and at least every HEARTBEAT_S
     GET /v1/log?start=LSN      HISTORY, then LOG for ever; HISTORY again before log that it does not cover; or GONE
     GET /v1/image              an ImageOffer: the newest image
     GET /v1/first-image        the blob of image 0, not encrypted
     GET /v1/files?image=NAME&first=N    LISTING, then PAGES for each extent from number N on; or GONE
 
-A frame is a head (kind, position, durable LSN, size) and a body, which is compressed. All log and pages are plain here.
+A frame is a header (kind, position, durable LSN, size) and a compressed body. HISTORY carries the epoch history,
+LISTING a page image's file list, and GONE means that the volume no longer has the data. Log and pages are sent without
+their encryption at rest.
 """
 
 import re

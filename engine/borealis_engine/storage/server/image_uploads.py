@@ -23,7 +23,7 @@ class UploadHost(NodeLock, Inputs, Protocol):
     store: Store | None
 
     def stream(self, conn: Conn) -> Stream | None:
-        """Return a connection, or None once it is closed. The caller holds the lock."""
+        """Return the connection with the ID `conn`, or None once it is closed. The caller holds the node's lock."""
 
 
 class ImageUploads:
@@ -34,7 +34,7 @@ class ImageUploads:
         self._uploads: dict[tuple[Conn, str], Upload] = {}
 
     def store_piece(self, effect: StoreImage) -> None:
-        """Write a piece of an upload. After the last piece, report the image to the protocol core."""
+        """Write the next part of an uploaded initial page image. After the last, notify the node's state machine."""
         try:
             self._write(effect.conn, effect.piece)
         except (ImageUnknown, Exhausted) as error:

@@ -279,7 +279,7 @@ class StorageNode:
         return tuple(filter(None, (repair, scrub)))
 
     def _list_problems(self) -> tuple[str, ...]:
-        """Return the messages about the problems of a node in service. Some of them may be empty."""
+        """Return one message for each kind of problem that a running node can have; empty where it does not apply."""
         store = self.shell.store
         repair = self.repair
         strained = store.journal.strained if store else ""

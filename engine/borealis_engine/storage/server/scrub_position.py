@@ -61,7 +61,10 @@ class ScrubPosition:
         self.meter = None
 
     def save(self, damaged: Collection[Subject] = ()) -> None:
-        """Save the scrub position periodically and at the end of a round. Raise DiskFailed if the disk fails."""
+        """Save the scrub position if SAVE_S seconds have passed, or the whole disk has been scrubbed.
+
+        The `damaged` files are saved with it, to be checked again after a restart. Raise DiskFailed if the disk fails.
+        """
         if self._position and (time.monotonic() - self._saved_at < SAVE_S or len(damaged) > MOST_DAMAGED):
             return
         suspects = sorted(self._suspects.union(map(_locate, damaged)))

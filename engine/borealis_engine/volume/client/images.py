@@ -96,7 +96,7 @@ class ImageClient:
     def keys(self) -> KeyRing | None:
         """The keys that decrypt this volume's page images, or None if the volume is not encrypted.
 
-        An encrypted clone may have an unencrypted source volume.
+        Even with keys, an image may be unencrypted, because an encrypted clone may read from an unencrypted volume.
         """
         return self._volume.keys if self._volume.config.encrypted else None
 
@@ -185,7 +185,7 @@ class ImageClient:
         return await self._ask(name, ask, ask_store)
 
     async def check_copies(self, blob: str) -> Mapping[str, str]:
-        """Verify a blob on every node assigned to it. Return the problem by node name; empty for an intact copy."""
+        """Verify a blob on every node assigned to it. Map each node's name to an error, or to "" if intact."""
         return {node.name: await self._check_copy(node, blob) for node in places(blob, self._connections.config)}
 
     async def _check_copy(self, member: Member, blob: str) -> str:
@@ -264,9 +264,9 @@ class ImageClient:
         return blob in self._stored and time.monotonic() - self._stored[blob] < STORED_S
 
     async def _ask(self, blob: str, ask: Ask[T], ask_store: AskStore[T]) -> T:
-        """Return the first valid response from the nodes or the backup.
+        """Request a blob from the storage nodes with `ask`, or from the backup with `ask_store`.
 
-        Retry for PATIENCE_S while any of them may have the blob.
+        Return the first valid response. Retry for PATIENCE_S seconds while any of them may have the blob.
         """
         until = 0.0
         backoff = Backoff(PAUSE_S)

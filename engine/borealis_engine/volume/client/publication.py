@@ -72,7 +72,9 @@ class Delivery:
         return time.monotonic() - self.moved_at >= PATIENCE_S
 
     def advance(self, what: str, amount: int) -> bool:
-        """Record that the upload of `what` has reached `amount`. Return True if it advanced.
+        """Record the progress of the upload to this node, and return True if it has advanced.
+
+        `what` names a counter and `amount` is its value, such as a blob's name and the number of its bytes sent.
 
         Only a new maximum counts, so a node that repeatedly accepts part of a blob and then refuses it makes no
         progress.
@@ -359,5 +361,5 @@ async def end_deliveries(deliveries: Iterable[Delivery]) -> None:
 
 
 async def read_file(file: IO[bytes], offset: int) -> bytes:
-    """Return the next piece of a blob's file, for `put_blob`."""
+    """Read up to PIECE bytes of a blob's local file at `offset`, for an upload with `put_blob`."""
     return await asyncio.to_thread(os.pread, file.fileno(), PIECE, offset)

@@ -163,7 +163,11 @@ def _may_be_old(config: VolumeConfig, lists: Mapping[MemberId, ImageList]) -> bo
 
 
 def _demand(candidates: Sequence[_Candidate], limit: int | None = None, reason: str = "") -> _Demand:
-    """Return the newest committed image that ends at or below `limit`, and newer ones that might be committed."""
+    """Return the page images to keep so that replay can reach the LSN `limit`, or the log's end if it is None.
+
+    Of the images that end at or below `limit`, these are the newest committed one, and newer ones that might be
+    committed. `reason` says what they are kept for.
+    """
     images = list[_Candidate]()
     for image in candidates:
         if limit is None or image.end <= limit:

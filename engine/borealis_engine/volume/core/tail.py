@@ -1,4 +1,4 @@
-"""The interface through which recovery finds the last complete log record. The core does not know the format."""
+"""The interface through which a new leader finds the last complete log record, without knowing the log's format."""
 
 from collections.abc import Callable
 from dataclasses import dataclass

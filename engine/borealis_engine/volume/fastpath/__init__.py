@@ -44,7 +44,10 @@ def find_address(library: ctypes.CDLL, name: str) -> int:
 
 
 def load(file: Path) -> ctypes.CDLL | None:
-    """Load a library from a file; None if it was compiled with another layout. Raise OSError if it cannot be loaded."""
+    """Load the native library from `file`. Raise OSError if it cannot be loaded.
+
+    Return None if it was built from other sources, so that its C structs may not match Python's definitions.
+    """
     found = ctypes.CDLL(str(file))
     compiled = hasattr(found, "borealis_layout") and ctypes.c_char_p.in_dll(found, "borealis_layout").value
     if compiled != digest():

@@ -41,7 +41,10 @@ async def dial(endpoint: Endpoint, receiver: Receiver, member: Member) -> Channe
 
 
 def dial_blocking(endpoint: Endpoint, member: Member, *, silence: float) -> tuple[socket.socket, Wire]:
-    """Open a blocking connection to a storage node for a native thread, with a socket timeout of `silence` seconds."""
+    """Open a blocking connection to a storage node, for use by a thread of the C library.
+
+    `silence` is the socket timeout in seconds.
+    """
     host, _, port = member.address.rpartition(":")
     contexts = endpoint.tls.wire
     if not host or contexts is None:
@@ -150,7 +153,7 @@ class Conversation:
         return self._channel.transport if self._channel is not None and self.open else None
 
     def read_singly(self, *, wanted: bool) -> None:
-        """Disable read-ahead if `wanted`, so that the transport is idle between messages. Otherwise enable it."""
+        """If `wanted`, stop reading ahead on the socket, so that no input is buffered between messages; else resume."""
         transport = self._channel and self._channel.transport
         if isinstance(transport, wire_transport.WireTransport):
             self._reads_singly = transport.reads_singly = wanted

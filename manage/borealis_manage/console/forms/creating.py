@@ -1,4 +1,4 @@
-"""The actions that create a cluster, a database or a role."""
+"""The web console's forms that create a cluster, a database or a role."""
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
@@ -34,7 +34,11 @@ FIRST: Final = (
 
 
 def plan_creation(visit: Visit, planned: ClusterPlan, effects: Sequence[str], command: str, **fixed: str) -> Plan:
-    """Validate a new cluster with a server-side dry run, and return the preview for the user to confirm."""
+    """Validate a new cluster with a server-side dry run, and return the preview for the user to confirm.
+
+    The preview shows the sentences `effects` and the equivalent `borealis` command line, `command`. `fixed` has
+    resolved form values that must not change before the confirmation, such as the time that "-5m" stands for.
+    """
     if planned.exists:
         raise AlreadyExists(f"DBCluster {planned.name} exists already", field=Argument("name"))
     manifest = creation.render_cluster(planned)
@@ -49,7 +53,7 @@ def plan_creation(visit: Visit, planned: ClusterPlan, effects: Sequence[str], co
 
 
 def judge_creation(visit: Visit, ticket: Ticket) -> Verdict:
-    """Return the creation progress of the cluster named in `ticket`, the progress page's query parameters."""
+    """Return the progress of a cluster's creation. `ticket` has the page's query parameters, which name the cluster."""
     return creation.creation_progress(clusters.read_named(visit.client, ticket["cluster"]))
 
 

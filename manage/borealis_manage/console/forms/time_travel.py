@@ -49,7 +49,11 @@ def _describe_point(point: Values) -> str:
 def plan_going_back(
     visit: Visit, target: Mapping[str, object], effects: Sequence[str], command: str, **fixed: str
 ) -> Plan:
-    """Validate a Backtrack with a server-side dry run, and return the preview for the user to confirm."""
+    """Validate a Backtrack with a server-side dry run, and return the preview for the user to confirm.
+
+    The preview shows the sentences `effects` and the equivalent `borealis` command line, `command`. `fixed` has
+    resolved form values that must not change before the confirmation, such as the time that "-5m" stands for.
+    """
     begin = partial(backtracks.begin_backtrack, visit.client, visit.client.namespace, visit.name, target)
     begin(dry_run=True)
     return Plan(

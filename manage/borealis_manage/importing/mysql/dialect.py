@@ -32,7 +32,10 @@ _OLD_MODES: Final = frozenset(
 
 
 def translate_collations(statement: str, notes: set[str]) -> str:
-    """Replace each MariaDB-only collation in a statement with the closest MySQL collation."""
+    """Replace each MariaDB-only collation in a statement with the closest MySQL collation.
+
+    A warning for the user is added to `notes` for each replacement.
+    """
 
     def choose(old: str) -> str:
         charset = old.partition("_")[0]
@@ -67,7 +70,10 @@ def translate_mode(mode: str) -> str:
 
 
 def translate_settings(statement: str, notes: set[str]) -> str:
-    """Return a SET statement without the assignments that need administrator privileges, or "" if none is left."""
+    """Return a SET statement without the assignments that need administrator privileges, or "" if none is left.
+
+    Messages for the user about omitted global variables and replaced collations are added to `notes`.
+    """
     kept = []
     scope = ""
     for assignment in split_list(hide_comments(statement).strip()[len("SET") :]):
@@ -91,7 +97,8 @@ def translate_settings(statement: str, notes: set[str]) -> str:
 def translate_program(statement: str, accounts: Container[tuple[str, str]], notes: set[str], *, legacy: bool) -> str:
     """Rewrite the definition of a view, routine, trigger or event so that the target cluster accepts it.
 
-    A definer that is not in `accounts` is replaced by the master user.
+    A definer that is not in `accounts` is replaced by the master user. Warnings for the user are added to `notes`. With
+    `legacy`, utf8mb4 parameters and variables keep the default collation of MariaDB and MySQL 5.
     """
     statement = translate_collations(statement, notes)
     if legacy:  # parameters and variables are compared with columns. These types cannot stand in a CAST

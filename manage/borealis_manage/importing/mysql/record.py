@@ -37,7 +37,10 @@ class BinlogPosition:
 
     @classmethod
     def at(cls, file: str, start: int, applied: int = 0) -> "BinlogPosition":
-        """Return the position at offset `start` in the binlog file named `file`."""
+        """Return the position at offset `start` in the binlog file named `file`.
+
+        If the transaction at `start` is partly applied, `applied` is the offset at which its last applied event ends.
+        """
         return cls(number=int(file.rpartition(".")[2]), start=start, file=file, applied=applied)
 
 
@@ -108,7 +111,10 @@ class ImportRecord:
         return None
 
     def write_position(self, position: BinlogPosition, *, copier: str = "") -> None:
-        """Record the binlog position, as part of the open transaction if there is one."""
+        """Record the binlog position, as part of the open transaction if there is one.
+
+        `copier` is the random ID of the command that is making the initial copy of the rows; empty once that is done.
+        """
         values = f"{self._scope}, {quote_text(position.file)}, {position.start}, {position.applied}, '{copier}', null"
         self._target.run(f"replace into {SCHEMA}.positions values ({values})")
 

@@ -1,4 +1,4 @@
-"""Starts an import from a running server. `rows` and `replay` continue it, and `cutover` completes it.
+"""Starts an import from a running MySQL server. The modules `rows`, `replay` and `cutover` do the later steps.
 
 Each function can be interrupted anywhere and called again. Nothing is changed on the source.
 """

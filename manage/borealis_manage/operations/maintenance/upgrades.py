@@ -28,7 +28,7 @@ def find_running(cluster: Object) -> str:
 
 
 def read_upgrade(cluster: Object, field: str) -> UpgradeState:
-    """Return the status of the cluster's upgrade or upgrade rehearsal, as `field` selects; empty if there is none."""
+    """Return `status.upgrade`, or the rehearsal's `status.upgradeCheck`, as `field` names; empty if it is absent."""
     return read_status(cluster).find_upgrade(field) or UpgradeState()
 
 
@@ -79,7 +79,10 @@ def request_upgrade(client: ApiClient, cluster: Object, to: str, *, now: bool) -
 
 
 def await_upgrade(client: ApiClient, name: str, field: str, request: str, progress: Progress, seconds: float) -> Object:
-    """Wait until an upgrade or rehearsal ends, or is scheduled for the maintenance window. Return the DBCluster."""
+    """Wait until an upgrade or rehearsal ends, or is scheduled for the maintenance window. Return the DBCluster.
+
+    `field` is the status field to read, `upgrade` or `upgradeCheck`. `request` is the ID of the user's request.
+    """
     wait = Wait(progress, seconds, f"the {'check' if field == CHECK else 'upgrade'} of {name} is not done")
     return wait.for_object(
         client, clusters.cluster_path(client.namespace, name), partial(upgrade_progress, field, request)
@@ -87,7 +90,10 @@ def await_upgrade(client: ApiClient, name: str, field: str, request: str, progre
 
 
 def upgrade_progress(field: str, request: str, cluster: Object) -> Verdict:
-    """Return the progress of an upgrade or its rehearsal. If it failed, raise OperationFailed listing the blockers."""
+    """Return the progress of an upgrade or its rehearsal. If it failed, raise OperationFailed listing the blockers.
+
+    `field` is the status field to read, `upgrade` or `upgradeCheck`. `request` is the ID of the user's request.
+    """
     name = cluster["metadata"]["name"]
     to = request.partition("/")[0]
     annotations = cluster["metadata"].get("annotations") or {}

@@ -287,6 +287,8 @@ def gateway_progress(member: Member, *, has_address: bool, argument: Argument) -
 
     The wait also ends early if the status shows that the cluster belonged to an earlier global database under a
     different region name. The caller must check for that case.
+
+    `member` is the region's cluster. `argument` is the command option with which the user can supply the address.
     """
     observed = clusters.is_observed(member.cluster)
     certificate = member.known.certificate

@@ -112,7 +112,11 @@ def _require_target(member: Member, region: str, successor: Member | None) -> No
 
 
 def request_switchover(member: Member, to: str, successor: Member | None) -> Member:
-    """Request a switchover to `to`, unless it is done or pending. Raise CommandError if `member` is not the primary."""
+    """Request that region `to` become the primary, unless that switchover is done or pending.
+
+    `member` is the current primary's cluster; raise CommandError if it is a secondary. `successor` is the cluster of
+    region `to`, if known.
+    """
 
     def decide(live: Member) -> Object:
         if to in (live.primary, live.moving_to):

@@ -40,7 +40,8 @@ class RowCopier:
     def copy_table(self, oid: int, into: str, *, generated: bool = False, condition: str = "") -> int:
         """Copy the rows of the table `oid` from the temporary clone into the live cluster, and return their number.
 
-        `into` is the quoted name of the destination table.
+        `into` is the quoted name of the destination table. With `generated`, generated columns are copied too.
+        `condition` is an optional WHERE clause.
         """
         found = self.past.execute(_TABLE, (generated, oid)).fetchall()
         [(name, is_partitioned, is_forced, estimate, encoding, columns)] = found

@@ -21,7 +21,7 @@ _KEY: Final = re.compile(r"(-----BEGIN [A-Z ]*PRIVATE KEY-----)([A-Za-z0-9+/=\s]
 
 @dataclass(frozen=True, slots=True, kw_only=True, order=True)
 class Certificate:
-    """One certificate. Times are in seconds since 1970, and the oldest sorts first."""
+    """An X.509 certificate. Times are in seconds since 1970, and certificates sort by the start of their validity."""
 
     begins: float
     ends: float

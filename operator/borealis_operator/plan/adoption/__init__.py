@@ -1,1 +1,1 @@
-"""Plan the adoption of a volume that an earlier DBCluster has left, on its own disks or on restored ones."""
+"""Plan how a new DBCluster adopts an earlier one's volume, from the original PVCs or from restored copies of them."""

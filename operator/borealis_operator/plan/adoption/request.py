@@ -1,6 +1,6 @@
-"""Report the takeover of disks restored from copies in `status.operation`, since it takes several steps.
+"""Report in `status.operation` that a DBCluster is adopting a volume from restored copies of its disks.
 
-Taking over a volume's original disks is immediate, and is not reported as an operation.
+That takes several steps. Adopting a volume's original disks is immediate, and is not reported as an operation.
 """
 
 from borealis_engine.contract.operations import Operation

@@ -40,7 +40,10 @@ def tasks_condition(facts: Facts) -> Condition:
 
 
 def _describe_suspension(facts: Facts) -> str:
-    """Return why the writer has suspended its optional background tasks; empty if it has not."""
+    """Return a message if the writer is delaying its nonessential tasks after repeated failures; otherwise empty.
+
+    Those tasks apply Database and DatabaseRole resources, create extensions, collect statistics and run checks.
+    """
     status = facts.writer.instance_status if facts.writer else None
     if facts.writer is None or status is None or not status.suspended:
         return ""

@@ -2,12 +2,12 @@
 
 It first waits for the Snapshots and clones that need the volume, and the database keeps serving meanwhile. It then
 stops the instances permanently, and waits until the secondaries and the backup have every commit (see `shutdown`). A
-Snapshot created after that point is too late. A clone needs no instance, so it can block the deletion until the removal
-of the disks begins. From then on, no pass creates anything.
+Snapshot created after that point can no longer be taken. A clone needs no instance, so it can block the deletion until
+the removal of the disks begins. From then on, no pass creates anything.
 
-A foreground deletion cannot wait, so the chart's admission policy rejects it based on `status.clones`,
-`status.snapshots` and `spec.backup`. The status lists a clone before it borrows pages, and a Snapshot before it becomes
-available (decision 070).
+With `kubectl delete --cascade=foreground`, Kubernetes would not wait for any of this, so the Helm chart's admission
+policy rejects such a deletion based on `status.clones`, `status.snapshots` and `spec.backup`. The status lists a clone
+before it borrows pages, and a Snapshot before it becomes available (decision 070).
 """
 
 from collections.abc import Iterator, Sequence
@@ -109,7 +109,10 @@ def clone_conditions(facts: Facts) -> Iterator[Condition]:
 
 
 def deletion_conditions(facts: Facts) -> Iterator[Condition]:
-    """Yield the conditions that block a deletion while the database is still serving."""
+    """Yield the status conditions that explain why a deleted DBCluster keeps serving.
+
+    Either Snapshots still need its volume, or its backup or other regions cannot get all commits yet.
+    """
     yield from _snapshot_conditions(facts)
     cluster = facts.cluster
     is_outlived = wants_backup(facts) or bool(facts.regions and facts.regions.peers)
@@ -144,7 +147,7 @@ def delete_snapshots(snapshots: Sequence[Snapshot]) -> Iterator[Delete]:
 
 
 def warn_of_incomplete_backup(live: Raw) -> Iterator[Announce]:
-    """Post a warning Event if the removal starts although a secondary or the backup may lack commits."""
+    """Post a warning Event if a cluster's disks are deleted although a secondary or the backup may lack commits."""
     status = read_status(live)
     if lacks_replication(live) and status.regions.role == RegionRole.PRIMARY:
         message = "the cluster is removed, and its secondaries may lack the last commits"

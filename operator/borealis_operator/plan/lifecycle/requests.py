@@ -48,7 +48,7 @@ _OF_PEER: Final[dict[str, WaitReason]] = {
 
 
 def list_requests(facts: Facts) -> list[OperationRequest]:
-    """List the requested operations, at most one per kind.
+    """List the cluster's requested operations, such as a stop or a backtrack, at most one per kind.
 
     Each waits while its next step would remove the only copy of a commit.
     """
@@ -186,7 +186,9 @@ def _is_writer_of(writer: InstanceStatus, epoch: int) -> bool:
 
 
 def _find_rollout(facts: Facts, kind: Operation, up_to_date: str) -> OperationRequest | None:
-    """Return the rolling restart that the status condition named `up_to_date` reports, as an operation.
+    """Return a pending rolling restart as an operation of type `kind`.
+
+    `up_to_date` is the type of the status condition that reports whether the pods need a restart.
 
     Return None if no restart is pending, or if it waits for the maintenance window.
     """

@@ -74,8 +74,9 @@ def plan_rollout(
 ) -> Rollout:
     """Plan the rolling restart of the instance pods that differ from the spec.
 
-    `heard` is the number of reachable volume members. `turn` is a wait message if other pods must get a new engine
-    image first.
+    `entitlements` has each DBInstance's size, and whether it may have a pod. `agenda` says which of the cluster's
+    operations may run now. `heard` is the number of reachable volume members. `turn` is a wait message if other pods
+    must get a new engine image first.
     """
     own = list_in_restart_order(facts)
     places = {e.instance.name: e for e in entitlements}
@@ -115,6 +116,8 @@ def find_restart_blocker(facts: Facts, entitlements: Sequence[Entitlement], *, h
     """Return why the rolling restart of the instances cannot proceed; empty if it can.
 
     `has_due` is False if no pod is left to restart. The result then says why the rollout is not complete yet.
+
+    `entitlements` says which DBInstances may have a pod. `heard` is the number of reachable volume members.
     """
     return _find_blocker(facts, entitlements, heard) or (_find_outage(facts) if has_due else "")
 
@@ -275,7 +278,10 @@ def _find_outage(facts: Facts) -> str:
 
 
 def _find_blocker(facts: Facts, entitlements: Sequence[Entitlement], heard: int) -> str:
-    """Return what blocks the restart of an instance; empty if the cluster is fully healthy."""
+    """Return what blocks the restart of an instance; empty if the cluster is fully healthy.
+
+    `entitlements` says which DBInstances may have a pod. `heard` is the number of reachable volume members.
+    """
     if freeze := find_freeze(facts):
         return freeze
     if find_incompatible(facts):

@@ -204,7 +204,8 @@ def log_start_steps(facts: Facts) -> Iterator[Patch]:
 def write_snapshot_status(snapshot: Snapshot, status: SnapshotStatus) -> Iterator[Patch]:
     """Patch a Snapshot's status if it changed, unless another client has written the object since it was read.
 
-    The write is optional, because failing the pass on each conflict would make the cluster's status flap.
+    A rejected patch is only logged and later retried, because failing the pass on each conflict would make the
+    cluster's status flap.
     """
     if {key: snapshot.status.get(key) for key in status} != status:
         body = {"metadata": {"resourceVersion": snapshot.version}, "status": status}
@@ -242,7 +243,10 @@ def _render_log(kept: Kept) -> SnapshotStatus:
 
 
 def _render_key(volume: Volume | None) -> SnapshotStatus:
-    """Return the fields that name the key of an encrypted volume, which a restore needs after its cluster has gone."""
+    """Return the Snapshot status fields that identify the volume's KMS key; empty if the volume is not encrypted.
+
+    A restore of the Snapshot needs them after the cluster has been deleted.
+    """
     if volume is None or not volume.config.encrypted:
         return {}
     key_id = volume.config.kms_key_id

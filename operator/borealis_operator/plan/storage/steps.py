@@ -1,4 +1,4 @@
-"""Steps of a pass for the volume: write its configuration, keep claims and pods, and send the configuration to pods."""
+"""Reconcile the volume: write its configuration, maintain storage PVCs and pods, and send pods the configuration."""
 
 from collections.abc import Iterator
 
@@ -20,7 +20,10 @@ from borealis_operator.render.pods import render_pvc, render_storage_pod
 
 
 def storage_steps(a: StorageAssessment) -> Iterator[Action]:
-    """Reconcile the volume's configuration, PVCs and storage pods. Do nothing while the configuration is lost."""
+    """Reconcile the volume's configuration, PVCs and storage pods.
+
+    If the ConfigMap with the configuration is lost, PVCs and pods are left alone until it has been rebuilt.
+    """
     config = a.configuration.config
     yield from copy_steps(a.facts, stopped=False)
     yield from a.configuration.writes

@@ -2,8 +2,8 @@
 
 plugins/    the plugin, beside links to mysqld's own
 admission   the port for token checks, and the roles that log in by token; the plugin reads it at each login
-ddl         the socket of the gatekeeper
-reports     the pipe of the collector
+ddl         the socket on which the plugin asks whether a statement that could make replicas diverge may run
+reports     the pipe through which the plugin sends events for the audit log
 """
 
 import asyncio

@@ -1,4 +1,7 @@
-"""Token authentication: serves the plugin's token checks (logins.c), and verifies the accounts that they need."""
+"""Token authentication for MySQL.
+
+Checks login tokens for Borealis's mysqld plugin (logins.c), and finds the roles that lack an account for such logins.
+"""
 
 import asyncio
 import json

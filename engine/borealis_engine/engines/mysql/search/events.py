@@ -1,4 +1,4 @@
-"""Splits MySQL's log into binlog events for a scan, using the native walker if available and Python otherwise."""
+"""Splits MySQL's log into binlog events for a transaction search, in C if the native library is available."""
 
 from collections.abc import Iterator
 from typing import NamedTuple

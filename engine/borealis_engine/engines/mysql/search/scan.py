@@ -34,7 +34,10 @@ _SYSTEM: Final = "mysql"  # the database of the server's and the agent's own tab
 
 
 class BinlogScan:
-    """MySQL's `TransactionScan`. Binlog transactions never interleave, so only prepared XA transactions stay open."""
+    """Scans the binlog for transactions that destroyed data. This is MySQL's `TransactionScan`.
+
+    Binlog transactions never interleave, so only a prepared XA transaction can be unfinished when the next one begins.
+    """
 
     def __init__(self, terms: ScanTerms) -> None:
         self.start = terms.end

@@ -49,10 +49,10 @@ async def count_sessions(sessions: Sessions) -> SessionCounts:
 
 
 class OpenWrites:
-    """MySQL's `RunningWrites`: a sample of the log that the writer has produced, and a way to cancel transactions."""
+    """The writer's log position at one moment, with a method to cancel writes. This is MySQL's `RunningWrites`."""
 
     def __init__(self, sessions: Sessions, log_end: Lsn, cancelled: dict[tuple[int, int], float]) -> None:
-        """Wrap one sample of the log's end, `log_end`, and the sessions for cancelling write transactions.
+        """Store the sampled log position `log_end`. `sessions` are the agent's connections, on which KILL is run.
 
         `cancelled` is shared between samples, and updated by `cancel`. It maps (session ID, transaction ID) to the time
         of cancellation.
@@ -62,7 +62,11 @@ class OpenWrites:
         self._cancelled = cancelled
 
     async def cancel(self, *, older_than: float, everybody: bool, reason: str) -> None:
-        """Cancel the transactions that have changed rows. Terminate their sessions if they stay open afterwards."""
+        """Cancel the transactions that have changed rows and are older than `older_than` seconds.
+
+        A later call terminates their sessions if they stay open. `reason` is logged. `everybody`, which asks to cancel
+        transactions without writes too, is ignored on MySQL.
+        """
         now = asyncio.get_running_loop().time()
         cancelled = self._cancelled
         writers = {

@@ -1,7 +1,9 @@
-"""MySQL's `Catalog`. A role is the account `name@'%'`, and a grant is a set of privileges on `database.*`.
+"""Applies the Database and DatabaseRole resources to MySQL, as an implementation of `Catalog`.
 
-A row of the table STATE records that a database or an account is managed, and what a declaration has granted. It is
-written before the corresponding statement, because DDL commits implicitly.
+A role is the account `name@'%'`, and a grant is a set of privileges on `database.*`.
+
+A row of the table STATE records that such a resource manages a database or an account, and what was granted for it. The
+row is written before the corresponding statement, because DDL commits implicitly.
 """
 
 import hashlib
@@ -42,13 +44,13 @@ _ROLES: Final = """
 
 
 class MysqlCatalog:
-    """Manages the declared databases and accounts on the writer."""
+    """Applies the Database and DatabaseRole resources to the MySQL writer."""
 
     def __init__(self, sessions: Sessions) -> None:
         self._sessions = sessions
 
     async def keep_database(self, database: DeclaredDatabase) -> None:
-        """Create the declared database, or adopt an existing one if the declaration allows that."""
+        """Create the database of a Database resource, or take over an existing one if `spec.adopt` is set."""
         name = database.name
         exists = await self._sessions.rows(_DATABASE, (name,))
         if is_new := await self._recall("database", name) is None:
@@ -67,7 +69,7 @@ class MysqlCatalog:
                 raise
 
     async def keep_role(self, role: DeclaredRole) -> None:
-        """Reconcile an account's login settings, privileges and role memberships with its declaration.
+        """Reconcile an account's login settings, privileges and role memberships with its DatabaseRole.
 
         A missing database or role does not prevent the other grants.
         """
@@ -94,7 +96,7 @@ class MysqlCatalog:
             raise SpecInvalid(problems[0])
 
     async def drop_role(self, name: str) -> None:
-        """Drop a managed account, unless it is the definer of a view, a trigger, a routine or an event."""
+        """Drop an account that a DatabaseRole manages, unless it is the definer of a view or a stored program."""
         if await self._recall("role", name) is None:
             return
         for kind in ("views", "triggers", "routines", "events"):
@@ -108,13 +110,16 @@ class MysqlCatalog:
         await self._forget("role", name)
 
     async def drop_database(self, name: str) -> None:
-        """Drop a managed database."""
+        """Drop a database if a Database resource has created or adopted it."""
         if await self._recall("database", name) is not None:
             await self._change("spec.deletionPolicy", f"drop database if exists {_escape(name)}")
             await self._forget("database", name)
 
     async def _keep_login(self, role: DeclaredRole) -> Mapping[str, Any]:
-        """Create or adopt an account, and restore its password and connection limit. Return its recorded grants."""
+        """Create or adopt a DatabaseRole's account, and set its password and connection limit as specified.
+
+        Return the stored record of what Borealis has granted to the account so far.
+        """
         name = role.name
         account = await self._sessions.rows(_ACCOUNT, (name,))
         granted = await self._recall("role", name)

@@ -1,6 +1,7 @@
 """MySQL's `MajorUpgrade`: the new mysqld starts once in the old one's directory, and upgrades the data dictionary.
 
-Invariant: the conversion commits no transaction with a GTID. So the binlog of the new series continues the old one.
+Invariant: the conversion commits no transaction with a GTID. So the new MySQL version's binlog continues the old
+version's.
 """
 
 import time
@@ -106,9 +107,10 @@ class MysqlUpgrade:
 
 
 async def _shut_down_keeping_binlog(server: MysqlServer, conversion: Conversion) -> None:
-    """Shut the old server down, and store its binlog file boundaries, so that the files can be served afterwards.
+    """Shut down the old version's mysqld, and save the LSNs at which the log is divided into binlog files.
 
-    The last boundary is placed at the LSN of the upgraded database's first page image.
+    Binlog clients can then read those files after the upgrade. The last file ends at the LSN of the upgraded database's
+    first page image.
     """
     log_end = server.promotion.logged
     image_end = Lsn(log_end + len(render_origin(log_end, conversion.epoch, system_identifier=0)))

@@ -1,4 +1,7 @@
-"""Decompresses a page in the WAL, for each value of `wal_compression`. Only the few pages of catalogs need it."""
+"""Decompresses full-page images in the WAL, for each method of `wal_compression`.
+
+Only the few images of system catalog pages are ever decompressed.
+"""
 
 from collections.abc import Iterator
 from itertools import islice

@@ -1,8 +1,8 @@
 """Pauses the materializer's replay at a restartpoint to capture a page image, and measures the cost of replay.
 
-After a restartpoint with paused replay, nothing writes into the directory. A restartpoint needs a checkpoint of the
-writer in the log. So PostgreSQL's answer to CHECKPOINT does not say whether it made one, but pg_control does
-(CreateRestartPoint, access/xlog.c).
+After a restartpoint with paused replay, nothing writes into the directory. A standby can make a restartpoint only after
+replaying a new checkpoint record. CHECKPOINT succeeds either way, so only pg_control shows whether a restartpoint was
+made (CreateRestartPoint, access/xlog.c).
 """
 
 import asyncio

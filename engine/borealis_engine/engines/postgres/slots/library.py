@@ -34,7 +34,10 @@ class _SlotsTable(ctypes.Structure):
 
 
 class SlotLibrary:
-    """Controls the preloaded library's slot handling in one server. Initially, all pg_logical files are retained."""
+    """Controls the replication slot hooks that Borealis loads into one PostgreSQL server with LD_PRELOAD.
+
+    Initially, the hooks keep checkpoints from deleting any file in pg_logical.
+    """
 
     def __init__(self, folder: Path) -> None:
         """Create the shared memory file in `folder`, which PostgreSQL must be able to access, or raise AttachFailed."""
@@ -50,7 +53,7 @@ class SlotLibrary:
 
     @property
     def is_preloaded(self) -> bool:
-        """Whether PostgreSQL has loaded the preloaded library."""
+        """Whether PostgreSQL has loaded Borealis's LD_PRELOAD library."""
         return bool(self._table.users)
 
     def keep_from(self, lsn: Lsn) -> None:

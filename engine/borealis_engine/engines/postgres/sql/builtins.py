@@ -91,7 +91,7 @@ class Builtins:
         self._checked = dict[object, object]()  # by OID: the sum of the OIDs of users' extensions at that time
 
     async def ensure(self, master: str) -> None:
-        """Create or update the functions where necessary.
+        """Create or update Borealis's SQL functions in each database. `master` is the master user's name.
 
         A database in which that fails is retried at the next call.
         """

@@ -1,8 +1,9 @@
 """Maintains the role `names.DBA`, the equivalent of RDS's `rds_superuser`, and the master user's memberships.
 
-Invariant: no privilege here reaches files or programs, runs a user's code as the superuser, or can lock a catalog
-until a transaction ends. Decision 149 lists what is left out. No function begins a subtransaction, so all work with a
-reserved transaction ID, and a second call writes nothing.
+Invariant: no privilege granted here gives access to files or programs, runs a user's code as the superuser, or can lock
+a catalog until a transaction ends. Decision 149 lists what is left out. The functions of this module write nothing when
+called again. They begin no subtransaction, so they work even with one of the transaction IDs that PostgreSQL reserves
+for repairs near wraparound.
 """
 
 import logging
@@ -95,7 +96,10 @@ async def grant_functions(connection: Session) -> None:
 
 
 async def _keep_memberships(connection: Session, groups: Sequence[str], member: str, admin_options: str = "") -> None:
-    """Grant `member` those of `groups` that exist, except where that would create a circular membership."""
+    """Grant `member` those of `groups` that exist, except where that would create a circular membership.
+
+    `member` and `groups` are role names. `admin_options` is the GRANT's clause for the admin option, if any.
+    """
     wanted = {"groups": list(groups), "member": member, "admin": bool(admin_options)}
     lacking = list[sql.Identifier]()
     for group, is_circular in await rows(connection, _LACKING_GROUPS, wanted):

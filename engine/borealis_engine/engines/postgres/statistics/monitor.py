@@ -1,7 +1,7 @@
-"""The role and the sessions in which the metric queries of users run.
+"""The monitoring role, and the sessions in which user-defined metric queries run.
 
-Invariant: a session logs in as that role, so RESET ROLE gains nothing. It runs one SELECT in a read-only transaction,
-which is never committed.
+Invariant: a session logs in as that role, so RESET ROLE gives it no further privileges. The session runs one SELECT in
+a read-only transaction, which is never committed.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
@@ -66,7 +66,8 @@ async def open_monitor(
 ) -> AsyncIterator[PostgresMonitor]:
     """Yield a session of the monitoring role in which to run one user-defined metric query.
 
-    The session uses the agent's application_name, so it is not counted as a client session.
+    The session uses the agent's application_name, so it is not counted as a client session. `end_backend` terminates
+    the backend with a given process ID.
     """
     options = f"-c statement_timeout={query.timeout_s + 1:g}s -c client_encoding=UTF8 -c client_min_messages=error"
     conninfo = sql_address.conninfo(query.database or "postgres")

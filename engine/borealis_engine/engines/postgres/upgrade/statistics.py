@@ -57,7 +57,10 @@ async def rehearse_statistics(sql_address: SqlAddress) -> list[str]:
 
 
 async def complete_statistics(sql_address: SqlAddress) -> tuple[str, ...]:
-    """Run ANALYZE if a major upgrade has left it pending, retrying after errors. Return the upgrade's notes."""
+    """Run ANALYZE if a major upgrade has left it pending, retrying after errors.
+
+    Return the messages that tell the user what work remains after the upgrade.
+    """
     while True:
         try:
             return await _analyze_marked(sql_address)

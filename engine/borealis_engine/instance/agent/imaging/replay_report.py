@@ -1,7 +1,7 @@
 """Exchanges feedback between the materializer and the instances, through the storage nodes.
 
-The materializer reports its replay position and offers page images. It learns whether the volume is full, and whether
-a starting instance is waiting for an image.
+The materializer reports its replay position and how much replay time a new page image would save. The materializer
+learns whether the volume is full, and whether a starting instance is waiting for an image.
 """
 
 import asyncio

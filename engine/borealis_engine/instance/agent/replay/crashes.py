@@ -1,4 +1,7 @@
-"""Detects a log record that crashes every server which replays it. The state outlives each replica. Pure."""
+"""Detects a log record that crashes every server which replays it.
+
+The agent keeps this state when it replaces a crashed server. The module does no I/O.
+"""
 
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.volume.core.history import branch_start
@@ -19,7 +22,10 @@ class ReplayCrashes:
         return self.reason if self._repeated else ""
 
     def note_end(self, failure: str, reached: Lsn) -> None:
-        """Record the `Server.replay_failure` of a server that has exited, and the LSN that it reached."""
+        """Record that a server has exited after replaying up to the LSN `reached`.
+
+        `failure` describes the log record whose replay crashed the server. It is empty after any other exit.
+        """
         if failure:
             self._repeated = failure == self.reason
             self.reason = failure

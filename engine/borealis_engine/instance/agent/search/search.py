@@ -1,4 +1,4 @@
-"""Runs the scans of one search, and collects their transactions."""
+"""Searches ranges of the transaction log for transactions that destroyed data, and collects the matches."""
 
 import asyncio
 import logging
@@ -22,7 +22,10 @@ DISORDER_S: Final = 60.0  # by which the time of a commit may lie before that of
 
 
 class TransactionSearch:
-    """One search of the log. It holds only one scan, one batch of log, and the selected results in memory."""
+    """One search of the log for transactions that destroyed data.
+
+    Only the state of the current range's scan, one batch of log, and the matching transactions are kept in memory.
+    """
 
     def __init__(
         self,

@@ -1,10 +1,10 @@
 """Listens on the clients' port in place of the server, and hands each connection over to it (`preload/handover.c`).
 
-Invariant: every client connection passes through this listener, which then changes `idle_since`. So if an instance had
-no sessions, an unchanged `idle_since` proves that it still has no sessions.
+Invariant: every client connection passes through this listener, which then changes its timestamp `idle_since`. So if an
+instance had no sessions, an unchanged `idle_since` proves that it still has no sessions.
 
-While connections are held back, the agent accepts only one on each listening address. The others wait in the kernel's
-bounded backlog.
+While connections are made to wait for the server, as during a serverless pause, the agent accepts only one on each
+listening address. The others wait in the kernel's bounded backlog.
 """
 
 import asyncio
@@ -63,7 +63,7 @@ class ClientPort:
         return {"BOREALIS_HANDOVER": str(self._inbox), "BOREALIS_HANDOVER_PORT": str(self._port)}
 
     def hold(self) -> None:
-        """Make new connections wait."""
+        """Make new client connections wait until `release`, instead of passing them to the database server."""
         self._released.clear()
 
     def release(self, *, serves: bool = True) -> None:

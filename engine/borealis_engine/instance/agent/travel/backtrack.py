@@ -1,10 +1,11 @@
 """Takes a volume back to an earlier point, in place (decision 044).
 
-The log is never truncated. The writer restores the point with a second server while its own serves. Then it resigns,
-and the restored files begin a new branch of the log (`branching`). If no instance can become the writer, because replay
-has stopped or promotions fail, one of them leads the volume without a server, and does the same.
+The log is never truncated. The writer runs point-in-time recovery in a second database server, while its own server
+keeps serving clients. Then the writer resigns, and the restored files begin a new branch of the log (`branching`). If
+no instance can become the writer, because replay has stopped or promotions fail, one instance is elected leader without
+promoting its server, and runs the same steps.
 
-Invariant: the history keeps the backtrack's name, so a backtrack happens once at most.
+Invariant: the epoch history keeps the backtrack's name, so a backtrack happens once at most.
 """
 
 import asyncio
@@ -84,7 +85,7 @@ class Backtracker:
 
     @property
     def is_prepared(self) -> bool:
-        """Return whether a backtrack has been restored and uploaded, so that `switch` should be called."""
+        """Return whether a backtrack's target state is restored and uploaded, so that `switch` can make it current."""
         return self._prepared is not None
 
     @property
@@ -112,7 +113,11 @@ class Backtracker:
         self._preparing = start_task(prepare(), "the backtrack")
 
     def request_alone(self, request: BacktrackRequest, *, is_stranded: bool) -> bool:
-        """Request a backtrack on a cluster without a writer. Return whether `prepare_alone` should now be called."""
+        """Request a backtrack on a cluster without a writer. Return whether `prepare_alone` should now be called.
+
+        `is_stranded` means that the backtrack abandons log that cannot be replayed, which the new branch's name
+        records.
+        """
         point = Point.parse(request.point)
         if self.is_busy or (self.status is not None and self.status.uid == request.uid):
             return False
@@ -121,7 +126,7 @@ class Backtracker:
         return True
 
     async def prepare_alone(self) -> None:
-        """Restore the target of a backtrack that was requested while the cluster has no writer, if there is one.
+        """If a backtrack was requested while the cluster has no writer, restore the database as of its target.
 
         This instance holds the volume's leadership meanwhile, so that no other instance becomes the writer.
         """
@@ -187,7 +192,10 @@ class Backtracker:
         return False
 
     async def _prepare(self, request: BacktrackRequest, point: Point, name: str, leadership: Leadership) -> bool:
-        """Restore the point and upload its pages. Return whether that succeeded. A failure does not affect clients."""
+        """Restore the database as of `point`, and upload its pages to the storage nodes. Return True on success.
+
+        `name` is the name of the log branch that the backtrack will start. A failure does not affect clients.
+        """
 
         def tell(step: str) -> None:
             self._tell(request.uid, BacktrackStage.RESTORING, step)

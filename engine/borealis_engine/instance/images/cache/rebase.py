@@ -1,7 +1,8 @@
 """Switches a data directory to a newer page image as its source of pages, which frees spilled pages and the old image.
 
-A fence records the set of files, and from then on which of their pages are written. All other pages may come from an
-image that was made later: the caller guarantees that its pages are equivalent to the local ones (decision 126).
+First the set of files is recorded (`Fence`), and from then on every write to their pages is tracked. All other pages
+may come from an image that was made later: the caller guarantees that its pages are equivalent to the local ones
+(decision 126).
 
 Invariant: the image is switched only after every page that the new one cannot supply is on the disk or spilled.
 """
@@ -70,7 +71,10 @@ class Rebase:
             deferred.end_fence(present)
 
     async def _prepare(self, new: ImagePages) -> None:
-        """Match the remaining files to the new image, and fetch from the old one the pages that the new one lacks."""
+        """Prepare the cached files for the switch to the page image `new`, except those that an earlier call prepared.
+
+        Each file is looked up in the new image, and the pages that only the old image can supply are fetched.
+        """
         old = self._faults.sources.image
         sizes = dict(old.sizes) if old else {}
         fenced = {**(self._faults.deferred.since_fence or {}), **self._fence.files}

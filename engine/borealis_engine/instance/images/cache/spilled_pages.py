@@ -1,11 +1,11 @@
-"""The changed pages of a data directory that are in private blobs on the storage nodes (decision 126).
+"""Stores the changed pages that an instance has spilled from its disk, in blobs on the storage nodes (decision 126).
 
-Like the blobs of a page image (`proto.pages`), these contain layers, but only this process has their index. Each chunk
-is encrypted with a key that lives as long as the directory. Its nonce consists of its layer number and chunk number, so
-no chunk can be substituted for another.
+Like the blobs of a page image (`proto.pages`), these blobs contain layers, each with some pages of one extent. Only
+this process has their index. Each chunk of a layer is encrypted with a key that lasts as long as the data directory. A
+chunk's nonce consists of its layer number and chunk number, so no chunk can be substituted for another.
 
 Invariants:
-- A page is live in at most one layer. Changing layers requires `TrackedFiles.lock`.
+- At most one layer has the current ("live") copy of a page. Changing layers requires `TrackedFiles.lock`.
 - A blob is released once none of its pages is live and no read of it is under way.
 """
 
@@ -84,11 +84,14 @@ class SpilledPages:
         return set(self._live)
 
     def pages_of(self, extent: Extent) -> int:
-        """Return the pages of an extent that are spilled, as bits. Threads may call it."""
+        """Return a bitmap of the extent's spilled pages. This may be called from any thread."""
         return self._live.get(extent, 0)
 
     async def read(self, wanted: Wanted, exactly: Container[Extent]) -> Contents:
-        """Return the content of the `wanted` pages that are currently spilled. See `PageReader.read` for errors."""
+        """Return the content of the `wanted` pages that are currently spilled. See `PageReader.read` for errors.
+
+        Other spilled pages that are read along with them are returned too, except for the extents in `exactly`.
+        """
         parts = [
             LayerPart(
                 file=extent[0],
@@ -126,7 +129,7 @@ class SpilledPages:
             self._retire(extent, pages)
 
     def drop_file(self, file: TrackedFile) -> None:
-        """Forget the copies of all pages of a file."""
+        """Discard the spilled copies, on the storage nodes, of all pages of a file."""
         for number in range(file.extents):
             self.drop((file, number), ALL)
 

@@ -27,7 +27,7 @@ CREDIT: Final = 1 << 16  # pages that are stored between two checks of the disk,
 
 
 class NativePages:
-    """The native fast path for page fetches, for the duration of one `PageFaults.serve`."""
+    """Runs the C threads that fetch missing pages from storage nodes, while the agent serves page requests."""
 
     def __init__(self, library: ctypes.CDLL, missing: MissingPages, pages: PageSources) -> None:
         self._library = library
@@ -76,6 +76,8 @@ class NativePages:
 
         The caller must have locked their extents with `PageIndex.take_back`. The pages' locations are looked up first,
         by `PageIndex.describe`, whose errors propagate. Raise TimeoutError if that takes longer than `seconds`.
+
+        Neighbouring pages that are read along with the wanted ones are stored too, except for the extents in `exactly`.
         """
         async with asyncio.timeout(seconds):
             wanted = {extent: wanted[extent] for extent in await self.index.describe(wanted)}

@@ -1,4 +1,4 @@
-"""Recognizes a process that reads a file from front to back, so that its pages are fetched before it asks. Pure."""
+"""Detects that a server process reads a file sequentially, so that its pages can be prefetched. It does no I/O."""
 
 from typing import Final
 

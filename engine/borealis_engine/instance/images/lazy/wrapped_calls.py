@@ -46,13 +46,16 @@ def require_wrapped(program: str) -> None:
 
 @cache
 def find_unwrapped_on_paths(program: str) -> list[str]:
-    """Return the path-based libc functions that a program imports and the preloaded library does not wrap."""
+    """Return the libc functions on paths that `program` imports and Borealis's LD_PRELOAD library does not wrap."""
     calls = set(filter(ON_PATHS.fullmatch, read_symbols(Path(program), imported=True)))
     return sorted(calls - read_symbols(LIBRARY, imported=False))
 
 
 def read_symbols(path: Path, *, imported: bool) -> set[str]:
-    """Return the dynamic symbols that a program or library imports, or those that it defines. A script has none."""
+    """Return the dynamic symbols that an ELF file imports if `imported` is set, and otherwise those that it defines.
+
+    The set is empty for any other file, such as a shell script.
+    """
     with path.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as data:
         if data[: len(_MAGIC)] != _MAGIC:
             return set()

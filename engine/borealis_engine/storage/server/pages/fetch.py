@@ -1,7 +1,8 @@
 """A storage node's requests to its peers: list their page images, fetch missing blobs, and check for a blob.
 
-It runs in the event loop, and writes in threads of its own. Invariants: a blob counts as fetched only when it is whole,
-verified and durable. Blobs are fetched concurrently from several nodes, but commits go first (`CatchupThrottle`).
+Requests run on the event loop, and disk writes in separate threads. Invariants: a blob counts as fetched only when it
+is whole, verified and durable. Blobs are fetched concurrently from several nodes, but at a limited rate, so that they
+do not delay commits (`CatchupThrottle`).
 """
 
 import asyncio
@@ -206,7 +207,7 @@ class PageFetch:
             self._under_way.discard(blob)
 
     async def _copy(self, node: Member, blob: str, *, urgent: bool) -> None:
-        """Fetch a blob from one node and make it durable."""
+        """Fetch a blob from one node and make it durable. An `urgent` blob may use disk space reserved for log."""
         upload: BlobUpload | None = None
 
         async def take(piece: BlobData) -> None:

@@ -49,7 +49,7 @@ class KnownImages:
         self.learnt = False  # whether the node has seen another one's list since its start
 
     def start(self) -> None:
-        """Report the page images on disk to the restarted core, and begin polling other nodes for theirs."""
+        """After a node starts, tell its state machine of the page images on disk, and poll other nodes for theirs."""
         self._used = {}
         self._followed = None
         self.learnt = False

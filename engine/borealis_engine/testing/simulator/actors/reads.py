@@ -1,4 +1,4 @@
-"""Serves a simulated storage node's reads, once its core has permitted them: log ranges, feeds and page images."""
+"""Serves log ranges, log streams and page images from a simulated storage node, as its state machine directs."""
 
 import sys
 from collections.abc import Callable

@@ -109,7 +109,7 @@ class Oracle:
     def _counts(self, config: VolumeConfig, id: MemberId, disk: JudgedDisk) -> bool:
         """Return whether a member counts towards a quorum.
 
-        A joining member must first store the newest epoch's start.
+        A joining member counts only once it has stored the epoch-start entry of the newest epoch.
         """
         return config.joining is None or config.joining.member.id != id or disk.state.epoch >= self._established > 0
 
@@ -261,7 +261,10 @@ class Oracle:
 
 
 def _ids(config: VolumeConfig) -> list[set[MemberId]]:
-    """Return the member sets that each need a quorum. The oracle computes them independently of the core."""
+    """Return the sets of members that each need a quorum: one, or the old and the new set during a replacement.
+
+    This deliberately does not use the quorum code that is being tested.
+    """
     old = {member.id for member in config.members}
     joining = config.joining
     return [old] if joining is None or len(old) == 1 else [old, {*old, joining.member.id} - {joining.replaces}]

@@ -23,9 +23,9 @@ def calm(scene: Scene) -> tuple[SimulatedAgent, SimulatedAgent]:
 
 
 def cut(scene: Scene, one: SimulatedAgent | SimulatedReader, nodes: list[SimulatedNode]) -> set[tuple[str, str]]:
-    """Cut the connections between an instance or a reader and some nodes.
+    """Partition the simulated network between `one` and the storage nodes `nodes`.
 
-    Return the pairs, so that a script can join them again.
+    Return the pairs of names that were disconnected, so that the scenario can reconnect them.
     """
     pairs = {(one.name, node.name) for node in nodes}
     scene.network.blocked |= pairs

@@ -11,7 +11,7 @@ class LogStream(Protocol):
 
     @property
     def source(self) -> str:
-        """The name of the native library's `log_source` (fastpath/source.h) for this SQL engine."""
+        """The C symbol through which the fast path reads this SQL engine's log (`log_source` in fastpath/source.h)."""
 
     def note_durable(self, lsn: Lsn) -> None:
         """Report the durable LSN to the database, which releases commits."""
@@ -33,4 +33,7 @@ class LogStream(Protocol):
         """Hand the connection over to the native library, which has accepted the result of `describe`."""
 
     def take_back(self, state: layout.LeaderState, waiting: bytes, rest: bytes) -> None:
-        """Resume in Python at the native library's position. `rest` is unparsed input from the database server."""
+        """Resume receiving log in Python, from the `state` at which the C fast path has stopped.
+
+        `waiting` is log that is not appended to the volume yet, and `rest` is unparsed input from the database server.
+        """

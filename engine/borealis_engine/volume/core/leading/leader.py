@@ -310,7 +310,7 @@ class Leader:
     def announce(self, *, to_all: bool = False) -> None:
         """Send the durable LSN in an empty append to the members that serve readers and have not received it.
 
-        Others learn it with the next append, or now with `to_all`.
+        The remaining members get it with the next append, or immediately if `to_all` is set.
         """
         self.announce_at = None
         for peer in self.electorate.peers:

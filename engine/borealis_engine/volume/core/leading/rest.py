@@ -12,7 +12,10 @@ SLACK_S: Final = 0.002  # seconds; a timer may fire a millisecond early, and the
 
 
 def find_rest(leader: Leader, *, lease: float) -> float | None:
-    """Return when the next heartbeat is due, if all members have acked the whole log. Return None otherwise."""
+    """Return when the next heartbeat is due, if all members have acked the whole log. Return None otherwise.
+
+    `lease` is the lease period in seconds, from which the heartbeat interval is derived.
+    """
     peers = leader.electorate.peers
     end = leader.window.end
     owing = any(peer.stage is not PeerStage.STREAMING or peer.beats or peer.acked != end for peer in peers)

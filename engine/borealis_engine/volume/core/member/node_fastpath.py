@@ -40,6 +40,8 @@ class NodeFastPath:
 
         Call this after an append that continued the log, once the node has entered the leader's epoch and knows its
         durable LSN.
+
+        `stream` is the leader's sequence number for the connection. `upto` is the LSN up to which the disk has space.
         """
         self._holder = (conn, epoch, stream)
         self.upto = upto
@@ -66,8 +68,9 @@ class NodeFastPath:
     ) -> DurableState | None:
         """Accept an append of `size` bytes and return the new state, or None if `Node.receive` must handle it.
 
-        The caller has checked generation and recipient. It makes the bytes and the returned state durable, and then
-        calls `Node.extended`.
+        `stream` is the leader's sequence number for the connection, and `beat` the message number that the
+        acknowledgement echoes to renew the lease. The caller has checked the message's configuration generation and
+        recipient. The caller makes the bytes and the returned state durable, and then calls `Node.extended`.
         """
         mark = self._mark
         flush = self._pipe.held.flush
@@ -87,8 +90,8 @@ class NodeFastPath:
     def take_back(self, size: int, durable: Lsn, beat: int, heard_at: float) -> DurableState:
         """Account for `size` bytes of appends that the native library has made durable and acknowledged.
 
-        `durable`, `beat` and `heard_at` belong to the last append. Raise SafetyViolated if the fast path was disabled
-        or `durable` is out of range.
+        `durable`, `beat` and `heard_at` are the last append's durable LSN, message number and arrival time. Raise
+        SafetyViolated if the fast path was disabled or `durable` is out of range.
         """
         if self.holder is None or not self._mark.lsn <= durable <= self._pipe.held.flush + size:
             raise SafetyViolated(f"{size} bytes were accepted on a closed fast path, or with durable LSN {durable}")

@@ -1,4 +1,4 @@
-"""Assess the proxy once per pass: the desired settings, and the action for each pod."""
+"""Decide, once per reconciliation, the settings of the PgBouncer proxy and what to do with each of its pods."""
 
 import hashlib
 from dataclasses import dataclass, field

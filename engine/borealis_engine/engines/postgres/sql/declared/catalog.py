@@ -23,7 +23,10 @@ NOT_DECLARED: Final = "spec.grants: database {} needs a Database for the access 
 
 
 async def keep_declared(sql_address: SqlAddress, spec: DatabaseSpec) -> dict[str, str]:
-    """Apply all declared databases and roles once. Return each declaration's error (empty if none) by its digest."""
+    """Apply all Database and DatabaseRole resources in `spec`.
+
+    Return a mapping from the digest of each resource's settings to its error message, which is empty on success.
+    """
     async with session(sql_address) as connection:
         await connection.execute(OWN_AGAIN)
         await delete_orphans(connection)
@@ -32,7 +35,7 @@ async def keep_declared(sql_address: SqlAddress, spec: DatabaseSpec) -> dict[str
 
 
 class PostgresCatalog:
-    """Applies the declared databases and roles during one reconciliation round."""
+    """Applies the Database and DatabaseRole resources to PostgreSQL during one reconciliation."""
 
     def __init__(self, home: MasterSession) -> None:
         self._home = home
@@ -41,11 +44,11 @@ class PostgresCatalog:
         self._shared: dict[str, str] = {}  # the same for the objects that the owners of a database share
 
     async def keep_database(self, database: DeclaredDatabase) -> None:
-        """Create the declared database, or adopt an existing one if the declaration allows that."""
+        """Create the database of a Database resource, or take over an existing one if `spec.adopt` is set."""
         await databases.keep_database(self._home, database)
 
     async def keep_role(self, role: DeclaredRole) -> None:
-        """Reconcile a role's login settings and memberships with its declaration.
+        """Reconcile a role's login settings and memberships with its DatabaseRole.
 
         One invalid grant does not prevent the others. New grants precede revocations, so access is never interrupted.
         """
@@ -62,11 +65,11 @@ class PostgresCatalog:
             raise SpecInvalid(next(filter(None, problems)))
 
     async def drop_role(self, name: str) -> None:
-        """Drop a managed role, unless other objects depend on it."""
+        """Drop a role that a DatabaseRole manages, unless other objects depend on it."""
         await roles.drop_role(self._home, name)
 
     async def drop_database(self, name: str) -> None:
-        """Drop a managed database together with its group roles."""
+        """Drop a database that a Database resource manages, and the group roles that hold its access privileges."""
         await databases.drop_database(self._home, name)
 
     async def _grant(self, role: str, database: str, access: Access) -> None:

@@ -1,4 +1,4 @@
-"""Maintains the memberships of a declared role: those for `spec.grants`, and those of `spec.memberOf`.
+"""Maintains the role memberships that a DatabaseRole's `spec.grants` and `spec.memberOf` require.
 
 Invariant: Borealis tracks each membership that it has granted until PostgreSQL's catalog shows that it is revoked.
 """
@@ -10,9 +10,10 @@ from borealis_engine.service.host.errors import SpecInvalid
 
 
 async def join(home: MasterSession, name: str, group: str, field: str) -> None:
-    """Make role `name` a member of role `group`, and record that a declaration has granted the membership.
+    """Make role `name` a member of role `group`, and record that its DatabaseRole has granted the membership.
 
-    It is recorded even if it already existed, so that removing it from the declaration later revokes it.
+    The membership is recorded even if it already existed, so that removing it from the DatabaseRole later revokes it.
+    `home` is the SQL session to use, and `field` the spec field that an error names.
     """
     granted = await records.read_granted(home.connection, name) or set()
     async with home.blaming(field), home.connection.transaction():
@@ -22,7 +23,7 @@ async def join(home: MasterSession, name: str, group: str, field: str) -> None:
 
 
 async def list_undeclared(home: MasterSession, role: DeclaredRole) -> list[str]:
-    """Return the groups that were granted to a role by an earlier declaration, but are no longer declared."""
+    """Return the group roles that Borealis has granted to a role, but that its DatabaseRole no longer asks for."""
     given = await records.read_granted(home.connection, role.name) or set()
     given |= await records.read_owning(home.connection, role.name)
     for database, access in role.grants.items():
@@ -33,7 +34,7 @@ async def list_undeclared(home: MasterSession, role: DeclaredRole) -> list[str]:
 
 
 async def leave(home: MasterSession, name: str, group: str) -> None:
-    """Revoke role `name`'s membership in role `group`, which a declaration had granted.
+    """Revoke role `name`'s membership in role `group`, which its DatabaseRole had granted.
 
     If `group` is the role that owns a database, also transfer the leaving role's objects there to `group`.
     """
@@ -52,7 +53,10 @@ async def leave(home: MasterSession, name: str, group: str) -> None:
 
 
 async def refuse_excess(home: MasterSession, name: str, database: str, access: Access) -> None:
-    """Raise SpecInvalid if a role is a direct member of a group that has more access to a database than is declared."""
+    """Raise SpecInvalid if role `name` has more access to a database than its DatabaseRole specifies (`access`).
+
+    Only direct membership in the group roles of the higher access levels is checked.
+    """
     levels = list(Access)
     for higher in levels[levels.index(access) + 1 :]:
         group = name_group(database, higher)
