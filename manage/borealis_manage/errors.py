@@ -51,7 +51,7 @@ class CommandError(Exception):
         return self
 
     def add_detail(self, detail: Phrase) -> Self:
-        """Append a line, and return the error."""
+        """Append a line of detail to the error's message, and return the error."""
         self.details.append(detail)
         return self
 

@@ -44,7 +44,7 @@ class UpgraderStage(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UpgraderStatus(JsonValue):
-    """State of an upgrader."""
+    """The status of the upgrader pod, which converts a cluster's data to another major version."""
 
     attempt: str  # changes each time the upgrader starts preparing
     stage: UpgraderStage

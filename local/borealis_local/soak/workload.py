@@ -39,7 +39,7 @@ class Workload(Protocol):
         """Return a thread that makes random, identical changes to a pair of test tables."""
 
     def make_transfers(self, url: str, seed: int) -> Traffic:
-        """Return the clients of TPC-B."""
+        """Return a load generator that runs TPC-B transactions against the database at `url`."""
 
     def kill_writer(self, local: LocalCluster) -> tuple[str, str]:
         """Kill the writer, and wait for a new one. Return the fault's name and a log message.
@@ -48,7 +48,10 @@ class Workload(Protocol):
         """
 
     def check_reader(self, local: LocalCluster, reader: Pod, books: Books) -> list[str]:
-        """Wait for a reader to catch up, run the consistency checks on it, and return any failures."""
+        """Wait for a reader to catch up, run the consistency checks on it, and return any failures.
+
+        `books` has the row counts that earlier runs of the ledger workload have committed.
+        """
 
     def check_cluster(self, local: LocalCluster, name: str, writer: Pod) -> list[str]:
         """Check all tables and indexes of a cluster that was built from a page image."""

@@ -187,7 +187,8 @@ def _finish(
 ) -> None:
     """Wait until the operator has applied a Database or DatabaseRole, and print the result.
 
-    `seconds` is the timeout. If it is None, do not wait.
+    `made` is the object as it was submitted, and `done` is the success message. `seconds` is the timeout. If it is
+    None, do not wait.
     """
     name = made["metadata"]["name"]
     if seconds is not None:

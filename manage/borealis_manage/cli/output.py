@@ -53,7 +53,10 @@ def spell(reference: Reference, flags: str = "") -> str:
 
 
 def word(text: Phrase | CommandError, flags: str = "") -> str:
-    """Render an operation's message or error, with its arguments and actions written as flags and commands."""
+    """Format a message or error for the terminal, writing the options and operations that it mentions in CLI syntax.
+
+    `flags` is appended to each command that the message suggests.
+    """
     spelling = partial(spell, flags=flags)
     return text.describe(spelling) if isinstance(text, CommandError) else render_phrase(text, spelling)
 
@@ -95,7 +98,7 @@ def confirm(question: str) -> None:
 def progress(first: str, *, aside: bool = False) -> Iterator[Progress]:
     """Show progress until the block ends: one line that changes on a terminal, a line for each change in a pipe.
 
-    With `aside` it goes to stderr, so that stdout has only the result.
+    `first` is the initial message. With `aside`, progress goes to stderr, so that stdout has only the result.
     """
     console = err if aside else out
     began = time.monotonic()
@@ -119,7 +122,8 @@ def progress(first: str, *, aside: bool = False) -> Iterator[Progress]:
 def awaiting(first: str, *, aside: bool = True, undo: str = "") -> Iterator[Progress]:
     """Show progress while the block waits for the operator to carry out a request.
 
-    On Ctrl-C, tell the user that the request is still in effect, and how to `undo` it.
+    `first` is the initial message. With `aside`, progress goes to stderr. On Ctrl-C, tell the user that the request is
+    still in effect, and that the command `undo` withdraws it.
     """
     try:
         with progress(first, aside=aside) as shown:

@@ -1,4 +1,4 @@
-"""The built-in client of `borealis sql`, for machines without psql or mysql, and for `-o`."""
+"""The built-in client of `borealis sql`, used without psql or mysql, and for JSON or YAML output (`-o`)."""
 
 import codecs
 import sys

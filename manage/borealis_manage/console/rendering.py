@@ -1,4 +1,4 @@
-"""Turns a page's values into HTML. Every text is escaped, and a missing value is an error."""
+"""Renders the console's HTML templates. All text is escaped, and an undefined template variable is an error."""
 
 import re
 from collections.abc import Mapping
@@ -21,7 +21,11 @@ _CODE: Final = re.compile("`([^`]+)`")
 
 
 def render(page: Page, visit: Visit | None, *, base: str, is_shared: bool) -> str:
-    """Render a page as a complete HTML document."""
+    """Render a page as a complete HTML document.
+
+    `visit` is the user's request, and `base` is the URL prefix of all pages. `is_shared` means that the console serves
+    several users, instead of running as one user's own process.
+    """
     shared = {"visit": visit, "base": base, "is_shared": is_shared, "now": datetime.now(UTC)}
     return _load_templates().get_template(page.template).render({**shared, **page.values})
 

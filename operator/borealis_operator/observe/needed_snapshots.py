@@ -1,7 +1,8 @@
 """Find the Snapshots that the backup must keep even if their objects in Kubernetes are deleted.
 
-Invariant: the deletion of a namespace releases no Snapshot. Kubernetes may delete the Snapshots while the materializer
-still runs, and the store may have the only copy of a diverged region's commits.
+Invariant: the deletion of a namespace never lets a Snapshot expire from the backup. Kubernetes may delete the Snapshots
+while the materializer still runs, and the backup may have the only copy of commits that a former primary region never
+replicated.
 """
 
 import logging

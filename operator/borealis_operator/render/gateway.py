@@ -40,7 +40,11 @@ def render_gateway_secret(cluster: Cluster, pair: Pair) -> Object:
 def render_gateway_pod(
     cluster: Cluster, name: str, config: VolumeConfig, *, request: PodRequest, position: PodPosition
 ) -> Object:
-    """Return a gateway pod. It has a data directory, for copying the primary's page image or preserving a Snapshot."""
+    """Return the pod through which a region communicates with the other regions (the gateway).
+
+    It has a data directory, in which it copies the primary region's page image, or creates a page image of a Snapshot
+    that must survive a rebuild of the volume.
+    """
     container, volumes = render_database_container(
         cluster, GATEWAY, GATEWAY_PROGRAM, config, position.zone, request.scratch
     )

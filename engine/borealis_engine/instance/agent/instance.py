@@ -2,7 +2,7 @@
 
 Invariants:
 - The status reports the role `writer` only after a write quorum has stored the instance's first commit.
-- Once the server was told to leave recovery, any error ends the incarnation.
+- Once the server was told to leave recovery, any error discards the server and its data directory.
 - The server is stopped before the epoch is given up.
 """
 
@@ -239,7 +239,10 @@ class Instance:
         return True
 
     def want_resync(self, lsn: Lsn) -> bool:
-        """Ask the writer to make its own files the next page image. Return False if this is not the writer."""
+        """Request that all replicas be rebuilt from the writer's files, because one has stopped replaying at `lsn`.
+
+        The writer's files become the next page image. Return False if this instance is not the writer.
+        """
         if (writing := self.writing) is None:
             return False
         self._resync.request(lsn, writing.leadership.elected.result().history)
@@ -404,7 +407,8 @@ class Instance:
 
         Such a server waits for log from the old writer, which is dead, so it would never open by itself.
 
-        Raise StandbyClosed if the instance has to be elected first.
+        `reason` says why the server accepts no connections. Raise StandbyClosed if the instance has to be elected
+        first.
         """
         leadership = self._leadership
         server = replica.server

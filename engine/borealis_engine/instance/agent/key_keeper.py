@@ -47,7 +47,10 @@ class KeyedRole(Protocol):
 
 
 class KeyKeeper:
-    """Wraps a role: unwraps the data keys into `members.keys`, runs the role, and rechecks the KMS key periodically."""
+    """Runs an instance or materializer of an encrypted volume only while the KMS key is usable.
+
+    It first decrypts the volume's data keys into `members.keys`, and then rechecks the KMS key periodically.
+    """
 
     def __init__(
         self,
@@ -59,7 +62,7 @@ class KeyKeeper:
         on_change: Callable[[], None],
         logs: LogSink | None = None,
     ) -> None:
-        """Wrap `role`, so that it runs only while the KMS `key` is usable.
+        """Prepare to run `role`, an instance or materializer, for as long as the KMS `key` is usable.
 
         `source` returns the key ring of the volume that a clone or restore starts from, or raises ImageNotMade.
         """
@@ -77,7 +80,10 @@ class KeyKeeper:
 
     @property
     def status(self) -> InstanceStatus:
-        """Return the role's status plus the key's. If the key blocks the role, the message explains why."""
+        """Return the status of the instance or materializer, with the state of the KMS key added.
+
+        If the key keeps the database server from running, the status message explains why.
+        """
         status = self._role.status
         found = self._found
         idle = not found.unwrapped or found.state is KeyState.REFUSED
@@ -85,7 +91,10 @@ class KeyKeeper:
         return replace(status, key=found, message=message)
 
     def configure(self, config: VolumeConfig) -> VolumeConfig:
-        """Pass a configuration on to the role. If its wrapped key ring has changed, check it immediately."""
+        """Pass a volume configuration on to the instance or materializer, and return the one now in effect.
+
+        If the encrypted data keys in the configuration have changed, check immediately that the KMS can decrypt them.
+        """
         before = self._members.config.key_ring
         kept = self._role.configure(config)
         if kept.key_ring != before:
@@ -115,10 +124,10 @@ class KeyKeeper:
             await stop_tasks(*ends, unwrapping)
 
     async def _check_until_refused(self) -> None:
-        """Return when the role must stop: the KMS has refused the key for its grace period.
+        """Check the KMS key periodically. Return once the KMS has refused it for the whole grace period.
 
-        Only the time between consecutive refusals counts, and only a success resets it. So an outage of the KMS neither
-        shortens the grace period nor begins it again.
+        The instance or materializer must then stop. Only the time between consecutive refusals counts, and only a
+        success resets that time. So an outage of the KMS neither shortens the grace period nor begins it again.
         """
         refused_s = 0.0
         refused_at = None
@@ -160,7 +169,10 @@ class KeyKeeper:
             self._on_change()
 
     async def _check(self) -> KeyStatus:
-        """Unwrap the volume's key ring through the KMS, or propose one if there is none. Return the key's status."""
+        """Decrypt the volume's data keys (its key ring) through the KMS, and return the status of the KMS key.
+
+        If the volume has no key ring yet, the status offers a newly generated one for the operator to store.
+        """
         stored = self._members.config.key_ring
         state = None
         try:

@@ -39,7 +39,7 @@ class PasswordWatch:
             self._task = start_task(self._compare(server, spec), "the check of the master password")
 
     def end(self) -> None:
-        """Stop comparing, and discard the result."""
+        """Stop checking the master password against the database, and discard the last result."""
         if self._task is not None:
             self._task.cancel()
         self._task = None

@@ -1,10 +1,10 @@
 """Applies the operator's specification of roles and databases to the writer, and reverts any drift from it.
 
-Invariant: the digest in the status belongs to a specification that was applied in this leadership. Every EVERY_S
-seconds a check repairs what has changed since, or describes it in `fault`. Declared databases and roles, and then
-extensions, are created afterwards, so that nothing waits for them. Every EXTENSIONS_EVERY_S seconds they are repaired,
-and `declared` and `extensions` report on them. `collations` reports those that are outdated, and `keyless` the tables
-without a primary key.
+Invariant: the digest in the status belongs to a specification that was applied since this instance became the writer.
+Every EVERY_S seconds a check reverts changes to the master user, or reports the problem in `fault`. The databases and
+roles of Database and DatabaseRole objects, and then extensions, are created in the background, so that nothing waits
+for them. Every EXTENSIONS_EVERY_S seconds they are repaired, and `declared` and `extensions` report on them.
+`collations` lists the outdated collations, and `keyless` the tables without a primary key.
 
 Every SQL change produces log, so without new log the check runs only every IDLE_S, in case a password has expired.
 """
@@ -30,7 +30,10 @@ EXTENSIONS_IDLE_S: Final = 300.0  # the interval while there is no new log
 
 
 class Provision:
-    """Applies and maintains the database specification on a writer. `end` resets it when the leadership ends."""
+    """Creates and maintains, on the writer, the roles, databases and extensions that the operator specifies.
+
+    Call `end` when the instance stops being the writer.
+    """
 
     def __init__(
         self,
@@ -38,10 +41,12 @@ class Provision:
         log_end: Callable[[], object] = object,
         optional: OptionalTasks | None = None,
     ) -> None:
-        """Create the state for applying the database specification.
+        """Prepare to apply the operator's specification of roles, databases and extensions.
 
         `log_end` returns a value that changes whenever the durable log grows, so that checks for drift can be skipped
         while nothing is written. The default returns a new value each time, so no check is skipped.
+
+        `optional` delays the start of the checks while the writer's nonessential background tasks are suspended.
         """
         self.digest = ""  # digest of the applied specification; empty until then
         # Why the Secret's password does not work, or a new specification cannot be applied; empty if all is well
@@ -57,9 +62,10 @@ class Provision:
         self._watches: list[asyncio.Task[None]] = []
 
     async def apply(self, provisioner: Provisioner, spec: DatabaseSpec, leading: Callable[[], bool]) -> bool:
-        """Apply a specification. Return False if the leadership ended meanwhile.
+        """Apply the operator's specification of roles and databases, and start the periodic checks for drift.
 
-        Raise SpecInvalid, with the reason, if the server rejects it.
+        Return False if `leading` reports that this instance is no longer the writer. Raise SpecInvalid, with the
+        reason, if the server rejects the specification.
         """
         async with self._applying:
             if not leading():
@@ -75,7 +81,7 @@ class Provision:
                 raise
             if not leading():
                 return False
-            log.info("applied the database specification")
+            log.info("applied the operator's specification of roles and databases")
             self.digest = spec.digest
             self.fault = ""
             self._on_change()
@@ -88,7 +94,7 @@ class Provision:
             return True
 
     def end(self) -> None:
-        """Reset everything, because the leadership is over."""
+        """Stop the checks of roles and databases, and clear their results: this instance is no longer the writer."""
         self._stop_watch()
         self.digest = ""
         self.fault = ""
@@ -102,7 +108,7 @@ class Provision:
             self._watches.pop().cancel()
 
     async def _keep(self, provisioner: Provisioner, spec: DatabaseSpec) -> None:
-        """Create extensions and restore the master user's access, until cancelled."""
+        """Periodically reapply the databases, roles, extensions and master password in `spec`, until cancelled."""
         loop = asyncio.get_running_loop()
         made_at = -EXTENSIONS_EVERY_S
         checked_at = loop.time()
@@ -124,7 +130,7 @@ class Provision:
                 checked.append(end if await self._check_master(provisioner, spec) else None)
 
     async def _check_master(self, provisioner: Provisioner, spec: DatabaseSpec) -> bool:
-        """Restore the master user's access, and return whether it is known to work."""
+        """Revert any SQL change to the master user's password or access. Return False if that could not be done."""
         try:
             async with self._applying:
                 await provisioner.keep_master(spec)
@@ -138,7 +144,7 @@ class Provision:
         return True
 
     async def _declare(self, provisioner: Provisioner, spec: DatabaseSpec) -> None:
-        """Apply the declared databases and roles, and store the result."""
+        """Apply the Database and DatabaseRole objects in `spec`, and record each one's error, if any, in `declared`."""
         try:
             found = await provisioner.keep_declared(spec) if spec.databases or spec.roles else {}
         except (ServerDied, StatementFailed) as error:

@@ -1,8 +1,8 @@
 """Finds what changed in a data directory since the last page image, from modification times and per-page write marks.
 
 A file with a new modification time is copied whole, unless the marks show which pages were written. So without the
-preloaded library, which sets the marks, images are still correct but larger. Fetches and evictions also change the time
-of a file that the cache tracks, so only its marks count.
+preloaded library, which sets the marks, images are still correct but larger. For a file whose pages are fetched on
+demand, only the marks count, because fetching and evicting pages also changes its modification time.
 """
 
 import time
@@ -23,7 +23,10 @@ _COARSE: Final = 5  # CLOCK_REALTIME_COARSE (linux/time.h), which dates files
 def find_changes(
     before: Mapping[str, FileTimes], now: Mapping[str, FileTimes], written: WrittenPages | None
 ) -> dict[str, ChangedPages]:
-    """Return the files that changed, by path, with their changed pages."""
+    """Return the changed pages of each file, by path, between the directory listings `before` and `now`.
+
+    `written` records which pages the server wrote. If it is None, all pages of a modified file count as changed.
+    """
     found = {path: _compare(before.get(path), times, written) for path, times in now.items()}
     return {path: changed for path, changed in found.items() if changed is not None}
 

@@ -46,7 +46,7 @@ async def write_files(
 
 @contextmanager
 def as_failed_attach() -> Iterator[None]:
-    """Raise AttachFailed if the block finds an image malformed, or cannot decrypt it."""
+    """Convert errors about a malformed or undecryptable page image inside the context to AttachFailed."""
     try:
         yield
     except ImageUndecryptable as error:

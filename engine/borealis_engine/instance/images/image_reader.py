@@ -100,7 +100,8 @@ async def visit_pages(
 def _stretches(tree: FileTree, placement: Placement, data: memoryview) -> Iterator[Stretch]:
     """Unpack a stored group of pages (a layer), and yield its current pages as (file offset, bytes).
 
-    Pages that a newer layer has superseded are skipped. Adjacent pages of one chunk are yielded together.
+    Pages that a newer layer has superseded are skipped. The layer is unpacked in chunks, and adjacent pages within a
+    chunk are yielded together.
     """
     pages = placement.layer.pages
     start = placement.extent * EXTENT

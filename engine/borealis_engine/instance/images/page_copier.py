@@ -28,9 +28,11 @@ def copy_pages(
     encryptor: BlobEncryptor | None,
     image_format: int,
 ) -> Generator[PackedLayer, None, None]:
-    """Read, verify and pack the pages of each entry of `wanted`, and yield the resulting layers in order.
+    """Read and verify pages of the data directory `data`, and yield them packed for storage in a blob.
 
-    Raise DirectoryDamaged if the checksum of a page is wrong, and CaptureFailed if a file has become shorter.
+    Each entry of `wanted` is (path, extent number, page bitmap), and yields one result, in order. `lazy` supplies the
+    pages that are not on the local disk. Raise DirectoryDamaged if the checksum of a page is wrong, and CaptureFailed
+    if a file has become shorter.
     """
     threads = min(len(os.sched_getaffinity(0)), 4)
     left: deque[Future[list[PackedLayer]]] = deque()

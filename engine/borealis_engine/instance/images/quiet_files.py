@@ -1,4 +1,4 @@
-"""Lets a capture skip unmodified table files, in a data directory with very many files.
+"""Skips unmodified table files when a page image is captured from a data directory with very many files.
 
 Invariant: a file is *quiet*, and so skipped, only while no write to it was recorded and it keeps its name and inode.
 The last page image then has its current content. A capture neither examines such a file nor counts it as deleted.
@@ -56,7 +56,10 @@ class QuietFiles:
         return True
 
     def wake(self, paths: Iterable[str]) -> dict[str, FileTimes]:
-        """Stop skipping these files. Return the recorded times of those that were being skipped."""
+        """Make the next page image check these files for changes again, instead of skipping them as unmodified.
+
+        Return the recorded timestamps of those files that were being skipped.
+        """
         woken = dict[str, FileTimes]()
         for path in paths:
             parent, _, name = path.rpartition("/")

@@ -47,7 +47,7 @@ class MemoryStream:
         """Do nothing: no upload waits for a member."""
 
     def keep_only(self, blobs: Set[str]) -> None:
-        """Release all other blobs."""
+        """Mark all uploaded blobs except `blobs` as no longer needed."""
         self.released |= self.kept - blobs
         self.kept -= self.released
 
@@ -70,7 +70,10 @@ class MemoryImages:
         self.takes.set()
 
     async def list_images(self, *, using: str = "", reading: str = "", enough: int = 1) -> dict[MemberId, ImageList]:
-        """Return all images, as one member knows them."""
+        """Return all page images, as the answer of a single storage node.
+
+        `using` names an image that the caller uses, and is appended to `used`. The other arguments are ignored.
+        """
         if using:
             self.used.append(using)
         listed = ImageList(images=tuple(self.images), epoch=Epoch(1), floor=Lsn(0), retained=(), revision=1)
@@ -84,7 +87,7 @@ class MemoryImages:
         return data
 
     def locate(self, blob: str) -> None:
-        """Return no storage node, so that Python fetches all pages."""
+        """Return None: no storage node has the blob, so pages are fetched through `read` and not by the C fast path."""
 
     async def read_blob(self, name: str) -> bytes:
         """Return a whole blob."""
@@ -152,7 +155,7 @@ async def extract_files(
 
 
 class MemorySpill:
-    """A `SpillStore` whose `put` raises `failure` while that is set."""
+    """An in-memory store of spilled pages. A test can set `failure` to an exception, which `put` then raises."""
 
     def __init__(self, lease: str | None = None) -> None:
         self.lease = lease or "lease"
@@ -161,7 +164,7 @@ class MemorySpill:
         self.failure: Exception | None = None
 
     async def put(self, blob: bytes, *, for_replay: bool = False) -> str:
-        """Store a blob in memory, and return its name."""
+        """Store a blob of spilled pages in memory, and return its name. `for_replay` is ignored."""
         await asyncio.sleep(0)
         if self.failure is not None:
             raise self.failure
@@ -185,7 +188,7 @@ class MemorySpill:
         return json.dumps({name: blob.hex() for name, blob in self.blobs.items()})
 
     def load(self, text: str) -> None:
-        """Take over the blobs of a `dump`."""
+        """Replace the stored blobs with those in `text`, the JSON that `dump` has returned."""
         self.blobs = {name: bytes.fromhex(blob) for name, blob in json.loads(text).items()}
 
     async def aclose(self) -> None:
@@ -224,12 +227,12 @@ class ToyFiles:
         return self.may_lack_pages(path) and not path.endswith(".map")
 
     def find_damaged(self, path: str, offset: int, pages: bytes) -> int | None:
-        """Return the offset of the first rotten page of a table, or None."""
+        """Return the offset of the first table page that begins with the corruption marker ROTTEN, or None."""
         starts = range(0, len(pages), PAGE) if self.table_of(path) else ()
         return next((offset + start for start in starts if pages.startswith(self.ROTTEN, start)), None)
 
     def write_initial_log(self, image: Image, data: Path) -> None:
-        """Write the log into one file."""
+        """Write the transaction log embedded in the initial page image to `journal/first` in the directory `data`."""
         (data / "journal" / "first").write_bytes(image.log)
 
 

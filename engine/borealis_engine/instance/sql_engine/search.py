@@ -27,7 +27,7 @@ class StoredFiles(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ScanTerms:
-    """The page image at which a scan begins, and what the scan reports."""
+    """The inputs of a log search for destructive transactions: the page image to start at, and a row threshold."""
 
     files: StoredFiles
     major: str  # of the image; after a major upgrade, the installed programs have another one
@@ -58,15 +58,18 @@ class ScanTerms:
 
 
 class TransactionScan(Protocol):
-    """Finds the transactions that destroyed data, in log without a gap or a backtrack."""
+    """Scans the log for transactions that destroyed data, such as by DROP TABLE or a large DELETE.
+
+    The scanned log must be contiguous, and must not span a backtrack.
+    """
 
     @property
     def start(self) -> Lsn:
-        """The position of the first byte that the scan needs."""
+        """The LSN from which the caller must pass log to `receive_data`."""
 
     @property
     def committed_at(self) -> float:
-        """The time of the last commit so far, in seconds since 1970."""
+        """The time of the last commit in the log scanned so far, in seconds since 1970."""
 
     def receive_data(self, data: bytes) -> Iterator[FoundTransaction]:
         """Scan the next bytes, which may end anywhere. Block while files are read; raise ValueError for malformed log.

@@ -48,7 +48,10 @@ class InstanceSetup:
     open_spill: OpenSpill = NoSpill  # opens the remote store for changed pages that do not fit into `data`
 
     def prepare(self) -> None:
-        """Create the directories. Kill an earlier agent's processes, and delete its data unless marked to be kept."""
+        """Create the instance's directories, and remove the processes and data that an earlier agent has left.
+
+        Data directories that the earlier agent has marked for reuse (see `list_kept`) are not deleted.
+        """
         if {"\n", "\r"} & set(str(self.data)):  # servers write the path into line-oriented files
             raise PlaceUnusable(f"{ENV_DATA_DIR}={str(self.data)!r} has a line break; choose another path")
         own_name()
@@ -76,7 +79,7 @@ class InstanceSetup:
 
 
 class Purpose(Enum):
-    """What a server is started for."""
+    """Why a database server is started: to serve clients, to create page images, or for point-in-time recovery."""
 
     CLIENTS = auto()  # a reader, which may become the writer
     IMAGES = auto()  # the materializer: nothing delays replay, and no file changes while the server is `quiesced`

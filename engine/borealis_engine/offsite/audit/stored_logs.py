@@ -57,7 +57,10 @@ class StoredLogs:
         return {name: days for run in runs for name, days in run.retention_days.items()}
 
     async def scan_batches(self, log: str, *, since: str = "", before: str = "") -> AsyncIterator[list[Batch]]:
-        """Yield the batches whose last record lies between two times, page by page."""
+        """List the stored objects (batches) of the exported log `log`, yielding one page of the listing at a time.
+
+        Only batches whose last record lies between the times `since` and `before` are listed.
+        """
         start, end = (self.folder + name_bound(log, time) if time else "" for time in (since, before))
         async for page in self.store.scan(self.folder + log, after=start, before=end):
             yield [batch for each in page if (batch := parse_batch(each.name.removeprefix(self.folder)))]

@@ -40,7 +40,7 @@ class LogCopier:
 
         `records` yields unencrypted log. With `keys`, each object is encrypted.
 
-        `replayed` returns the LSN up to which a server has replayed the log.
+        `replayed` returns the LSN up to which the materializer has replayed the log.
         """
         self.end = start
         self._replayed = replayed
@@ -57,7 +57,7 @@ class LogCopier:
 
     @property
     def is_working(self) -> bool:
-        """Whether this copier has successfully written log or a progress mark to the store."""
+        """Whether this copier has written to the backup: either log, or a marker of the latest restorable time."""
         return bool(self._parts or self._stored_at)
 
     async def look_ahead(self, find_end: Callable[[], Awaitable[tuple[History, Lsn]]]) -> None:

@@ -1,4 +1,4 @@
-"""The errors of a gateway. Their texts are for users, and name field and remedy.
+"""The errors of requests between regions. Their messages tell users which spec field to check, and the remedy.
 
 VolumeError (client.errors)
 └── LinkBroken         a request to another region's gateway failed

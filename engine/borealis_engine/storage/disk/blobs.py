@@ -5,7 +5,7 @@ durable. So a name is proof of the bytes, and opening a disk lists names and rea
 from `publish` on, by a small marker file beside its manifest, which is a blob itself.
 
 Invariants:
-- Once `publish` has returned, it survives every crash that the image is known, and whether it is complete.
+- Once `publish` has returned, the image's registration and its completeness flag survive any crash.
 - The manifest of a known image is never dropped. If it cannot be read, the image is listed in `unreadable`, and the
   blobs that it needs are unknown until the manifest is stored again. The same holds for its shards, which are then in
   `references.unread`.
@@ -55,7 +55,10 @@ class KnownImage(Extensible):
 
     @classmethod
     def of(cls, manifest: Manifest, *, complete: bool, stored_at: float, unknown: str = "") -> Self:
-        """Return the summary of a manifest that a storage node keeps in memory."""
+        """Return the summary of a manifest that a storage node keeps in memory.
+
+        `unknown` is the JSON text of any fields that a later release has added, which are preserved.
+        """
         return cls(
             point=manifest.point,
             size=manifest.stored_size,

@@ -2,10 +2,10 @@
 
 The index is sparse, lives in memory and is rebuilt when the journal is opened.
 
-The journal is written in the order of events; the log is what truncations have left of it, from the retention floor
-on. A *run* is a stretch of log whose frames follow each other in one file. Invariant: runs are sorted, contiguous and
-never overlap, so every LSN of the log has exactly one position. A truncation at S drops all log at or above S and
-nothing else, a floor at S all log below S.
+The journal is append-only, so it also contains log that was later truncated or is below the retention floor. The index
+covers only the valid log. A *run* is a stretch of log whose frames follow each other in one file. Invariant: runs are
+sorted, contiguous and never overlap, so every LSN of the log has exactly one position. A truncation at an LSN drops
+exactly the log at or above it. A retention floor drops exactly the log below it.
 """
 
 from bisect import bisect_right

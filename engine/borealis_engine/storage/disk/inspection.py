@@ -76,9 +76,10 @@ class ImageReport:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Report:
-    """The contents of a disk.
+    """The result of inspecting a storage node's disk: its contents, and any damage.
 
-    `state` is the state after the last good batch; `volume` is None if the disk holds no configuration.
+    `state` is the node's state after the last intact journal write; `volume` is None if the disk holds no
+    configuration.
     """
 
     identity: MemberIdentity
@@ -271,7 +272,7 @@ class _JournalSurvey:
                 self._check_summary(file, report)
 
     def _check_summary(self, file: JournalFile, report: FileReport) -> None:
-        """Compare a finished journal file with its summary, which the node trusts at startup."""
+        """Compare a finished journal file with its summary file, which the node reads instead at startup."""
         number = file.header.number
         found = self.found
         summary = Summaries(self.disk).read(number)
@@ -319,7 +320,7 @@ class _JournalSurvey:
                     raise
 
     def _behind(self, file: JournalFile, report: FileReport, at: int, meaning: str) -> None:
-        """Report the damage that begins at byte `at`, and each further damage after it."""
+        """Report the damaged range at byte `at` of a journal file, and later ones. `meaning` describes the first."""
         nonce = file.header.nonce
         batch = self.found.batch + 1
         lsn = self._good
@@ -368,7 +369,7 @@ class _JournalSurvey:
 
 
 def _broken(file: JournalFile, start: int) -> int:
-    """Return the first offset from `start` on at which there is no whole frame."""
+    """Return the offset at which the intact frames of a journal file end, scanning from the offset `start`."""
     for frame in scan(file.read, file.header.nonce, start, file.filled):
         start = frame.end
     return start

@@ -5,7 +5,7 @@ allocate the file's blocks and set its length, so that the sync of an append cos
 Ahead of a bulk load the blocks are only allocated (`bulk_load`).
 
 Invariants:
-- Zeros never overwrite appended bytes: `filled` says where they begin, and the lock guards it.
+- Zeros never overwrite appended bytes: `filled` is the offset of the next zeros to write, and the lock guards it.
 - Each syncing thread has an open file description of its own. Linux reports a failed write-back once to each
   description (errseq_t). With a shared one the thread that fills ahead could consume the error, and the appender would
   acknowledge lost bytes.
@@ -96,7 +96,11 @@ class JournalFile:
         return True
 
     def _lengthen(self, ahead: File, size: int, *, bulk: bool) -> None:
-        """Extend the file's preallocated space by `size` zero bytes. The caller holds the lock."""
+        """Extend the file's preallocated space by `size` zero bytes. The caller holds the lock.
+
+        `ahead` is the preallocating thread's own handle on the file. With `bulk`, the blocks are allocated but not
+        written.
+        """
         if bulk and size:
             ahead.allocate(size, self.filled)
             first = self._allocated.start if self._allocated else self.filled
@@ -193,7 +197,7 @@ def list_files(disk: Disk) -> list[str]:
 
 
 def number_of(name: str) -> int:
-    """Return the number of a journal file by its name below FOLDER, or 0 if that is not the name of one."""
+    """Return the sequence number in a journal file's base name, or 0 if `name` is not that of a journal file."""
     number = name.removesuffix(SUFFIX)
     return int(number) if number.isdecimal() and number != name else 0
 

@@ -1,8 +1,8 @@
 """Stores private blobs, which hold the pages that an instance has spilled from its full disk to this storage node.
 
-Each blob belongs to a lease, which identifies one data directory of an instance. The blobs have a separate folder,
-which the code for page images and earlier releases ignore. They are never synced, so they survive a restart of the
-process, but a power loss may corrupt them. The instance detects that with the checksums that it keeps.
+Each blob has an owner ID (`lease`), which identifies one data directory of an instance. The blobs have a separate
+folder, which the code for page images and earlier releases ignore. They are never synced, so they survive a restart of
+the process, but a power loss may corrupt them. The instance detects that with the checksums that it keeps.
 """
 
 import itertools
@@ -75,7 +75,7 @@ class PrivateBlobs:
             return list(self._leases.get(lease, {}).values())
 
     def find(self, lease: str, name: str) -> PrivateBlob | None:
-        """Return a blob, or None if it is not here."""
+        """Return the spilled blob `name` of the instance data directory with the ID `lease`, or None if absent."""
         return self._leases.get(lease, {}).get(name)
 
     def find_spare(self) -> PrivateBlob | None:
@@ -84,7 +84,10 @@ class PrivateBlobs:
             return next(iter(self._spare), None)
 
     def mark(self, lease: str, name: str, *, spare: bool) -> None:
-        """Record whether another node has a copy of a blob. Nothing happens if the blob is not here."""
+        """Record whether a spilled blob is redundant (`spare`), because another storage node has a copy.
+
+        `lease` is the ID of the instance data directory that owns the blob. Nothing happens if the blob is not here.
+        """
         with self._lock:
             if (blob := self.find(lease, name)) is None:
                 return
@@ -139,7 +142,10 @@ class PrivateBlobs:
         return data
 
     def drop(self, lease: str, name: str) -> int:
-        """Remove a blob and return its size, or 0 if it is not here."""
+        """Delete a spilled blob and return its size, or 0 if it is not here.
+
+        `lease` is the ID of the instance data directory that owns the blob.
+        """
         with self._lock, disk_errors(f"private blob {name[:64]}"):
             return self._remove(lease, name)
 

@@ -65,7 +65,10 @@ class SurveyedFile:
 
 @dataclass(slots=True, kw_only=True)
 class Survey:
-    """The result of a scan for damage. `state` is the state after the last whole batch, or None until one was found."""
+    """The result of scanning a storage node's journal for damage.
+
+    `state` is the node's state after the last complete batch (synced write), or None until one has been found.
+    """
 
     state: DurableState | None = None
     batch: int | None = None  # batch number of the next frame; None before the first file
@@ -96,9 +99,10 @@ def survey_disk(disk: Disk, member: str) -> Survey:
 
 
 def survey_files(found: Survey, sources: Sequence[SurveyedFile], summaries: Summaries, *, last: Border | None) -> None:
-    """Scan consecutive journal files for damage.
+    """Scan consecutive journal files for damage, and add the results to `found`.
 
-    `last` is the batch and LSN at the end of the last file, or None if that end may be torn.
+    `last` is the number of the batch (synced write) and the LSN at the end of the last file, or None if that end may be
+    torn.
     """
     if not sources:
         raise DiskCorrupt("the journal has no file")

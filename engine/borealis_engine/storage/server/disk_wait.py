@@ -64,7 +64,7 @@ class DiskLockWait:
         )
 
     async def wait(self, stop: asyncio.Event, tls: Tls) -> bool:
-        """Serve the status until the lock is taken; False if `stop` came first."""
+        """Wait for the data directory's lock, answering status requests meanwhile. Return False if `stop` is set."""
         if self.try_lock():
             return True
         metrics = StorageMetrics()

@@ -14,7 +14,10 @@ WANT_S: Final = 0.1  # before a write that found no memory is tried again
 
 
 def isolate_connection(work: Callable[[], None], stream: Stream | None, dropped: Callable[[Drop], None]) -> None:
-    """Run `work` for one connection. An unexpected error closes only that connection."""
+    """Run `work` for one connection. An unexpected error closes only that connection.
+
+    `dropped` is then called with the reason for closing it.
+    """
     try:
         work()
     except Exception:

@@ -1,8 +1,8 @@
 """Fetches the initial page image and missing log from a storage node's peers, on the event loop.
 
-Invariant: an image is reported to the node only when it is complete, verified and durable; pulled log goes through the
-node, in order, from several peers concurrently (`core.sourcing`), and waits while the disk is behind; what a donor does
-not send is requested from another.
+Invariant: an image is reported to the node's state machine only when it is complete, verified and durable. Log is
+fetched from several peers concurrently (`core.sourcing`), but passed to the state machine in LSN order. Fetching pauses
+while disk writes lag behind. Log that one peer does not send is requested from another.
 """
 
 import asyncio
@@ -102,9 +102,9 @@ class PeerFetch:
         return await self.obtain(image, [member.id for member in node.config.members if member.id != node.member])
 
     async def obtain(self, image: str, members: Iterable[MemberId]) -> bool:
-        """Fetch an image from the first of `members` that has it, replacing any local copy. Return False if none does.
+        """Fetch the initial page image from the first of `members` that has it, replacing any local copy.
 
-        Raise StoreError if it cannot be stored.
+        Return False if no member has the image. Raise StoreError if it cannot be stored.
         """
         for donor in members:
             try:
@@ -211,7 +211,7 @@ class PeerFetch:
             shell.input(lambda now: node.transfers.pull_failed(effect.token, now))
 
     async def _read_from(self, transfer: "Transfer", donor: MemberId) -> None:
-        """Fetch the ranges queued for `donor` over one connection, until the queue ends or the member fails."""
+        """Fetch the log ranges queued for storage node `donor` over one connection, until done or that node fails."""
         queue = transfer.queues[donor]
         failed = True
         try:

@@ -83,7 +83,10 @@ def _show(outcome: Outcome) -> int:
 
 
 def parser(prog: str, description: str, *, seeds: int) -> argparse.ArgumentParser:
-    """Return an argument parser with the options shared by all commands that run many simulations."""
+    """Return an argument parser with the options shared by all commands that run many simulations.
+
+    `seeds` is the default number of simulations.
+    """
     options = argparse.ArgumentParser(prog=prog, description=description)
     options.add_argument("--seeds", type=int, default=seeds, help="how many schedules (default %(default)s)")
     options.add_argument("--first", type=int, default=0, help="number of the first one (default %(default)s)")

@@ -35,7 +35,7 @@ class Office:
     copies: EpochStart | None = None  # for a relay: the source's entry whose bytes come next; None if unchanged
 
     def find_objection(self, config: VolumeConfig) -> str:
-        """Return why the configuration forbids this kind of leader, or an empty string if it is allowed."""
+        """Return why this leader may not run in this region, such as a writer in a secondary; empty if it may."""
         if self.kind is LeaderKind.WRITE and config.is_secondary:
             return "another region is the primary, or is about to be"
         return "this region is the primary" if self.kind is LeaderKind.RELAY and not config.is_secondary else ""
@@ -43,8 +43,9 @@ class Office:
     def find_floor(self, config: VolumeConfig) -> Epoch:
         """Return the epoch number that this candidate's epoch must exceed.
 
-        A writer's epoch is also its timeline. Epochs must therefore stay above the timelines copied from other regions,
-        and above the epochs from before a rebuild, so that a later writer here gets the highest timeline.
+        A writer's epoch is also its PostgreSQL timeline. Epochs must therefore stay above the timelines copied from
+        other regions, and above the epochs from before this region's volume was rebuilt, so that a later writer here
+        gets the highest timeline.
         """
         rebuilt_after = config.regions.rebuilt_after if config.regions else 0
         return Epoch(max(rebuilt_after, self.copies.timeline if self.copies else 0))

@@ -20,7 +20,7 @@ LARGEST_BLOB: Final = 256 * MIB
 
 
 def places(blob: str, config: VolumeConfig) -> tuple[Member, ...]:
-    """Return the storage nodes that keep `blob`, by zone; the best one of each zone comes first."""
+    """Return the storage nodes that keep `blob`, grouped by zone, with the highest rendezvous hash score first."""
     return tuple(member for ranked in _draw_lots(blob, config).values() for member in ranked[: config.zone_copies])
 
 

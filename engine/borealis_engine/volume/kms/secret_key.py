@@ -29,7 +29,10 @@ class SecretKey:
         self._name = key_id.removeprefix(SECRET_SCHEME)
 
     def generate(self) -> WrappingKey:
-        """Return a new wrapping key, encrypted with the Secret's entry `key`."""
+        """Generate a random key for encrypting the volume's data keys.
+
+        Return it both in plaintext, and encrypted with the Secret's entry `key`.
+        """
         key = self._read().get(CURRENT, b"")
         if len(key) != KEY_BYTES:
             raise KeyRefused(
@@ -42,7 +45,10 @@ class SecretKey:
         return WrappingKey(plain=plain, encrypted=encrypted, version=ring.current_id.hex())
 
     def decrypt(self, encrypted: str, version: str) -> bytes:
-        """Decrypt a wrapping key with the Secret's entry `key`, or with one of its `previous` entries."""
+        """Decrypt a key from `generate`, using the Secret's entry `key` or an entry whose name begins with `previous`.
+
+        `version` identifies the key that encrypted it, and is used only in the error message.
+        """
         keys = (key for name, key in self._read().items() if name == CURRENT or name.startswith(PREVIOUS))
         try:
             return KeyRing(keys).open(_PURPOSE, base64.b64decode(encrypted))

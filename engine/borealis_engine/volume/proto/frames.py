@@ -105,7 +105,7 @@ def parse_append(frame: bytes, generation: int, recipient: str) -> tuple[Epoch, 
 
 
 class Decoder:
-    """Turns the bytes of one connection into whole envelopes, in order."""
+    """Decodes the byte stream of one connection into messages with their header fields (`Envelope`), in order."""
 
     __slots__ = ("_have", "_pieces", "_wanted", "agreed")
 
@@ -126,7 +126,10 @@ class Decoder:
         return self._wanted - self._have if self._have else 0
 
     def receive_data(self, data: Buffer) -> list[Envelope]:
-        """Return the envelopes that `data` completes. After a ProtocolError the connection is of no further use."""
+        """Buffer received bytes, and return the messages that are now complete.
+
+        After a ProtocolError the connection is of no further use.
+        """
         if not self._have and (envelope := _parse_ack(data)) is not None:
             return [envelope]
         self._pieces.append(bytes(data))
@@ -184,7 +187,7 @@ def _parse_ack(frame: Buffer) -> Envelope | None:
 
 
 def _decode(frame: memoryview) -> tuple[Envelope, int]:
-    """Return the envelope of a whole frame, and the newest protocol version that the sender supports."""
+    """Decode a complete frame. Return its message with the header fields, and the sender's newest protocol version."""
     _, _, number, offer, generation, sender, recipient, _ = _HEADER.unpack_from(frame)
     (crc,) = _CRC.unpack_from(frame, _HEADER.size)
     if crc32c(frame[HEADER_SIZE:], crc32c(frame[: _HEADER.size])) != crc:

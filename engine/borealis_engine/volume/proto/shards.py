@@ -1,7 +1,7 @@
 """Shards: immutable lists of blob names that successive page images share (decision 136).
 
-A shard is a first line, a line of JSON, and one record for each blob, sorted by name. So a name is found without
-parsing the others. A *mask* is a set of positions in a shard, as the bits of a number.
+A shard consists of a line that identifies the format, a line of JSON, and one record for each blob, sorted by name. So
+a name is found without parsing the others. A *mask* is a set of positions in a shard, as the bits of a number.
 """
 
 import hashlib
@@ -22,7 +22,10 @@ _RECORD: Final = struct.Struct(f"<{DIGEST}sQH")  # name, size, and the number of
 
 
 class BlobEntry(NamedTuple):
-    """A page image's metadata for one blob: its size, its encryption key, and whether it is shared with a source."""
+    """A page image's metadata for one blob: its size, its encryption key, and whether it is borrowed.
+
+    A borrowed blob comes from the volume or backup from which this volume was cloned or restored.
+    """
 
     size: int
     key: KeyName | None = None  # None if the blob is plain
@@ -82,7 +85,10 @@ class Shard(SortedNames):
         return int(_RECORD.unpack_from(self.records, position * _RECORD.size)[1])
 
     def list_entries(self, mask: int, *, is_borrowed: bool = False) -> dict[str, BlobEntry]:
-        """Return the entries of the blobs whose bits are set in `mask`, by name."""
+        """Return the entries of the blobs whose bits are set in `mask`, by name.
+
+        `is_borrowed` marks all of them as coming from the source of a clone or restore.
+        """
         records = (_RECORD.unpack_from(self.records, position * _RECORD.size) for position in list_positions(mask))
         try:
             listed = json.loads(self._head)["keys"]

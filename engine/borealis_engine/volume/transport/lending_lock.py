@@ -22,7 +22,7 @@ class Lender(Protocol):
         """Fill in the conditions under which the native library may accept appends. Return False if it may not run."""
 
     def publish(self) -> None:
-        """Publish the node's current state to the log streams that the native library serves."""
+        """Pass the storage node's current log state to the C fast path, which streams the log to readers."""
 
     def take_back(self, progress: layout.NodeProgress) -> None:
         """Update the node's state with the appends that the C library has handled.
@@ -85,7 +85,11 @@ class LendingLock:
         return since
 
     def serve(self, wire: Wire, conn: Conn, *, aligned: bool, wait_ms: int) -> tuple[int, int]:
-        """Serve a connection natively until Python is needed. Return a `layout.NODE_*` or `WIRE_*` code, and errno."""
+        """Let the C fast path handle a connection's messages until one needs Python.
+
+        `aligned` means that the next received byte starts a frame. `wait_ms` limits the wait for sending an
+        acknowledgement. Return the reason for stopping, a `layout.NODE_*` or `WIRE_*` code, and errno.
+        """
         error = ctypes.c_int()
         code = self._library.node_serve(self._node, wire.pointer, conn, int(aligned), wait_ms, ctypes.byref(error))
         return code, error.value

@@ -208,7 +208,7 @@ class WireTransport(asyncio.Transport):
         self.writelines((data,))
 
     def writelines(self, list_of_data: Any) -> None:
-        """Send one or two buffers."""
+        """Send the buffers in `list_of_data` in order. The native library accepts at most two per call."""
         if not self._closing:
             self.sent(self.wire.send(list(list_of_data), socket.MSG_DONTWAIT))
 

@@ -50,7 +50,7 @@ class Destination:
 
     @property
     def given(self) -> bool:
-        """Whether the user gave any of these options."""
+        """Whether the user gave any of the `--to-*` options, which select the second region."""
         return any(asdict(self).values())
 
     def beside(self, first: Target) -> Target:

@@ -106,7 +106,8 @@ def read_definitions(
 def create_all(target: ImportSession, definitions: Iterable[Definition], *, legacy: bool) -> list[str]:
     """Create schema objects on the target, and return notes on how their definitions had to be adapted.
 
-    Failed objects are retried after the others, so a view may be listed before a view that it depends on.
+    Failed objects are retried after the others, so a view may be listed before a view that it depends on. `legacy`
+    means that the source is MariaDB, or older than MySQL 8.
     """
     notes = set[str]()
     definers = accounts.list_definers(target)

@@ -88,6 +88,9 @@ def cut_over(
     Replication is stopped last, so the cut-over can be retried if it detects writes on the source. A retry does not
     copy the unreplicated data again, although the source may have changed since. It therefore compares that data even
     without `verify`.
+
+    `ignore_sessions` skips the check for source sessions that could write. `seconds` limits each wait for the target to
+    catch up. `accept_differences` skips the comparisons, even in a retry.
     """
     verify = verify and not accept_differences
     with job.source.session() as source, exclusive(job) as target:

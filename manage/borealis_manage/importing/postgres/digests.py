@@ -38,7 +38,7 @@ def digest_table(session: Session, table: str) -> object:
 
 
 def is_table_equal(source: Session, target: Session, table: str) -> bool:
-    """Return whether a table has the same rows on both servers, which read it at the same time."""
+    """Return whether a table has the same rows on the source and the target, computing both checksums concurrently."""
     with ThreadPoolExecutor(1) as thread:
         other = thread.submit(digest_table, source, table)
         try:

@@ -145,7 +145,10 @@ def _check_instances(seen: Observation, instances: Sequence[InstanceSummary]) ->
 
 
 def _check_conditions(seen: Observation, *, by_node: bool) -> Iterator[Finding]:
-    """Yield a finding for each abnormal condition, skipping those that repeat an earlier message."""
+    """Yield a problem report for each abnormal DBCluster condition, skipping those that repeat an earlier message.
+
+    `by_node` means that the problems of individual storage nodes are reported separately, and so are skipped here.
+    """
     creating = seen.status.phase == Phase.CREATING
     said: set[str] = set()
     for condition in problems.list_abnormal(seen.cluster):

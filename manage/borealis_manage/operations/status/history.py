@@ -16,7 +16,7 @@ FAILOVERS: Final = ("FailoverStarted", "SwitchoverStarted", "GlobalFailover")  #
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TimelineEntry:
-    """A timestamped entry in the console: a Kubernetes event, a log line, or a mark on the time line."""
+    """A timestamped console entry: a Kubernetes event, a log line, or a Snapshot, failover, backtrack or upgrade."""
 
     time: datetime
     kind: str  # the reason of an event; or `snapshot`, `failover`, `backtrack` or `upgrade`

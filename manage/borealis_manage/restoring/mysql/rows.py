@@ -1,7 +1,7 @@
-"""Streams the rows of a table from the clone into the cluster, in transactions of about a megabyte.
+"""Copies a table's rows from a temporary clone into the live cluster, in transactions of about a megabyte.
 
 mysqldump rounds FLOAT to six digits, and turns the decimals and dates inside JSON into other types. A table with such a
-column is copied with the import's slower but exact method.
+column is copied with SELECT statements, as `borealis import` does, which is slower but exact.
 """
 
 import os
@@ -35,7 +35,10 @@ _DUMP: Final = (
 def copy_rows(
     clone: MysqlServer, past: ImportSession, target: ImportSession, path: TablePath, show: Callable[[str], None]
 ) -> int:
-    """Copy a table's rows from the temporary clone into the target's current database, and return their number."""
+    """Copy a table's rows from the temporary clone into the target's current database, and return their number.
+
+    `past` is a session in the clone. `show` displays progress.
+    """
     name = ".".join(path)
     show(f"copying {name}: 0 rows")
     total = int(*past.column(f"select count(*) from {quote_name(*path)}"))

@@ -1,8 +1,8 @@
 """Restores a whole PostgreSQL database.
 
 A database that does not exist is loaded under a staging name, and renamed at the end. An existing empty database is
-filled in place, in one transaction. It cannot be replaced, because the instance's agent recreates a declared database
-as soon as its name is free, and because only the agent can create some extensions.
+filled in place, in one transaction. It cannot be replaced, because the instance's agent recreates a database that a
+Kubernetes object requests as soon as its name is free, and because only the agent can create some extensions.
 """
 
 import itertools
@@ -68,7 +68,10 @@ class DatabaseRestore:
         return [each for each in self.dumped if not _is_property(each) and not _is_built_in(each)]
 
     def create(self, *, empty: bool) -> None:
-        """Create the database. No application can connect until it is complete."""
+        """Restore the database under a staging name, and then rename it, so that applications never see it incomplete.
+
+        With `empty`, only the database itself is created, without its objects.
+        """
         session = self.home.target
         try:
             session.execute(self._rename(self.definition, self.staging).create)
@@ -86,7 +89,8 @@ class DatabaseRestore:
     def fill_in_place(self, extensions: Sequence[str]) -> None:
         """Restore into an existing empty database, in one transaction.
 
-        First wait until the writer has created those of the declared `extensions` that the restored objects need.
+        `extensions` are those that the writer's agent is configured to create. First wait until it has created the ones
+        that the restored objects need.
         """
         with enter(self.server, self.home.target, self.name) as target:
             if len(self.content) * LOCKS_PER_OBJECT > int(*column(target, _LOCK_TABLE)):
@@ -146,7 +150,11 @@ class DatabaseRestore:
             yield oid
 
     def _publish(self, owner: str, is_empty: bool) -> bool:
-        """Rename the staging database to its final name. Return False if a session is still connected to it."""
+        """Rename the staging database to its final name. Return False if a session is still connected to it.
+
+        `is_empty` means that nothing was restored into it. It is then no error if the agent has meanwhile created a
+        database with the final name.
+        """
         session = self.home.target
         with self.home.transaction():
             self.home.memberships.borrow(owner)
@@ -206,14 +214,20 @@ def restore_database(
 
 
 def drop_staging(home: Session, staging: str) -> None:
-    """Drop the staging database left by a failed or interrupted restore."""
+    """Drop the staging database left by a failed or interrupted restore.
+
+    `home` is a session in the live cluster's `postgres` database.
+    """
     for owner in column(home, _OWNER, staging):
         with borrowing(home, owner):
             home.execute(render("drop database {}", staging))
 
 
 def _is_in_use(server: Database, home: Session, name: str) -> bool:
-    """Return whether a database exists, and is not known to be empty."""
+    """Return whether a database exists, and is not known to be empty.
+
+    `home` is a session in the `postgres` database of `server`.
+    """
     admits = column(home, _ADMITS, name)
     if admits != [True] or name == "template1":
         return bool(admits)

@@ -41,7 +41,7 @@ _NO_CREATE: Final = "select 1 from pg_namespace where nspname = %s and not has_s
 
 
 class ObjectLoader:
-    """Creates dumped objects in the cluster. Its methods must be called inside `transaction()`."""
+    """Creates the objects of a pg_dump archive in the live cluster. Call its methods inside `transaction()`."""
 
     def __init__(
         self, past: Session, target: Session, dumped: Sequence[DumpedObject], show: Callable[[str], None]

@@ -48,7 +48,10 @@ class TablePlan:
 def restore_tables(
     clone: PastServer, target: Session, paths: Sequence[TablePath], new_name: str, show: Callable[[str], None]
 ) -> RestoreResult:
-    """Restore tables from the temporary clone into the database to which `target` is connected."""
+    """Restore tables from the temporary clone into the database to which `target` is connected.
+
+    `new_name`, unless empty, is the name for the restored table. `show` displays progress.
+    """
     database = paths[0][0]
     with clone.open_database(database) as past:
         plans = [_plan_table(past, target, schema, name, new_name) for _, schema, name in paths]
@@ -88,7 +91,11 @@ def _find_oid(session: Session, schema: str, name: str) -> int:
 
 
 def _plan_table(past: Session, target: Session, schema: str, name: str, new_name: str) -> TablePlan:
-    """Decide whether to restore a table under its own name, or as a copy that has only its columns and rows."""
+    """Decide whether to restore a table under its own name, or as a copy that has only its columns and rows.
+
+    `past` is a session in the temporary clone, where the copy's empty table is created. A copy is chosen if `new_name`
+    asks for a different name, or the table's name is taken in `target`.
+    """
     oid = _find_oid(past, schema, name)
     if new_name in ("", name) and not _is_taken([target], schema, name):
         tree = [each for (each,) in past.execute(_TREE, {"oid": oid})]

@@ -62,7 +62,7 @@ class AccessAssessment:
 
 
 def assess_access(instances: InstancesAssessment) -> AccessAssessment:
-    """Assess the master password, the certificates, the proxy and the database specification for this pass."""
+    """Assess the master password, certificates, proxy, and desired roles and databases for this reconcile pass."""
     facts = instances.facts
     password = master_password(facts)
     named = list_named(instances)

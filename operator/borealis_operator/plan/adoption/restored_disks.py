@@ -31,9 +31,10 @@ LATER: Final = "it was taken after the restored disks were copied, and no backup
 
 
 def restoration_steps(facts: Facts) -> Iterator[Action]:
-    """Advance the takeover of restored disks to its next stage, if the current stage is complete.
+    """Advance the adoption of disks that were restored from copies, if its current stage is complete.
 
-    A reconcile pass in which this yields an action does nothing else.
+    The stages are comparing where the disks' logs end, and electing a writer. A reconcile pass in which this yields an
+    action does nothing else.
     """
     adoption = facts.cluster.adoption
     volume = facts.volume
@@ -69,7 +70,10 @@ def held_member_steps(facts: Facts) -> Iterator[Delete]:
 
 
 def explain_comparison(facts: Facts) -> AdoptionPending | None:
-    """Return an error that says what the comparison of restored disks is waiting for; None in other stages."""
+    """Return an error that says why the logs on restored disks cannot be compared yet.
+
+    Return None unless the cluster is adopting such disks, and has yet to find the one with the longest log.
+    """
     if facts.volume is None or facts.cluster.adoption is None or facts.cluster.adoption.stage is not Stage.COMPARING:
         return None
     if not (awaited := _list_awaited(facts, facts.volume.config)):

@@ -62,7 +62,8 @@ def last_failover_steps(a: Assessment) -> Iterator[Patch]:
 def _render_vacancy(facts: Facts, last: FailoverState, succession: Promote | Hold) -> dict[str, Any]:
     """Return the changes to `status.lastFailover` while the cluster has no writer.
 
-    They record the loss of the writer when a failover begins, and each new candidate for promotion.
+    They record the loss of the writer when a failover begins, and each new candidate for promotion. `succession` is
+    this pass's decision to promote a reader or to wait.
     """
     if isinstance(succession, Hold) and not succession.lost:
         return {}

@@ -1,7 +1,8 @@
-"""Choose the values of the parameters, so that a mistake in `spec.parameters` can be taken back without a loss.
+"""Choose the server parameter values, so that a mistake in `spec.parameters` can be reverted without damage.
 
 A value that would drop a replication slot is *held*: the instances do not get it while the slot exists. A value that an
-instance refuses is replaced there by the last accepted one, which `status.acceptedParameters` keeps (decision 122).
+instance refuses is replaced on that instance by the last accepted one, which `status.acceptedParameters` keeps
+(decision 122).
 """
 
 from collections.abc import Iterator, Mapping, Sequence

@@ -90,7 +90,11 @@ def plan_replacement(
 
 
 def judge_pod(pod: Pod, dead_nodes: set[str], *, now: float, cut_off: bool, hurried: bool) -> str:
-    """Return why an instance pod must be replaced; empty if it can stay."""
+    """Return why an instance pod must be replaced; empty if it can stay.
+
+    `cut_off` means that the operator may itself be isolated, so a pod that merely times out is kept. `hurried` shortens
+    the time for which a pod may stay unschedulable.
+    """
     if reason := find_certain_loss(pod, dead_nodes, now=now, hurried=hurried):
         return reason
     if _is_silent(pod) and (pod.agent.refused or not cut_off):
@@ -99,7 +103,10 @@ def judge_pod(pod: Pod, dead_nodes: set[str], *, now: float, cut_off: bool, hurr
 
 
 def find_certain_loss(pod: Pod, dead_nodes: set[str], *, now: float, hurried: bool = False) -> str:
-    """Return why the Kubernetes status of the pod or its node requires a replacement; empty if it does not."""
+    """Return why the Kubernetes status of the pod or its node requires a replacement; empty if it does not.
+
+    `hurried` shortens the time for which a pod may stay unschedulable.
+    """
     if pod.over:
         return f"it is {pod.phase}"
     timeout_s = HURRIED_S if hurried else UNPLACED_S
@@ -135,9 +142,10 @@ def _is_silent(pod: Pod) -> bool:
 
 
 def _spare(pods: Sequence[Pod], dead_nodes: set[str], *, now: float, vacant: bool) -> set[str]:
-    """Return the names of the unreachable pods that are not replaced yet.
+    """Return the names of the unreachable pods whose replacement must wait.
 
     Only the pod that has been unreachable the longest is replaced, and only if no other pod is missing or starting.
+    `vacant` means that a pod is missing.
     """
     held = [p for p in pods if not p.terminating and not find_certain_loss(p, dead_nodes, now=now)]
     silent = sorted((p for p in held if _is_silent(p)), key=lambda p: (-p.agent.silent_for, p.name))

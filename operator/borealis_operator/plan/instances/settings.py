@@ -42,7 +42,10 @@ def render_settings(
     monitoring: Monitoring | None = None,
     fallbacks: Mapping[str, str] | None = None,
 ) -> Settings:
-    """Return the desired settings of every instance. The digest is empty if all settings have their defaults."""
+    """Return the desired settings of every instance, with a hash (`digest`) that identifies them.
+
+    Each argument sets the `Settings` field of the same name. The hash is empty if all settings have their defaults.
+    """
     passed = dict(sorted(parameters.items()))
     plain = Settings(parameters=passed, read_only=read_only, logins=logins, insights=insights, size=size)
     plain = replace(plain, monitoring=monitoring, write_protected=write_protected)
@@ -69,7 +72,8 @@ def choose_size(facts: Facts) -> ClassSize | None:
 def withhold_secrets(settings: Settings) -> Settings:
     """Return the settings without access keys and metric queries, for a pod's widely readable environment.
 
-    The digest is then "incomplete", which makes the operator send the full settings to the running pod.
+    If anything was removed, the settings' hash (`digest`) is replaced by the word "incomplete". That makes the operator
+    send the full settings to the running pod.
     """
     if settings.monitoring and settings.monitoring.queries:  # they could exceed the size of a variable
         settings = replace(settings, monitoring=replace(settings.monitoring, queries=()), digest="incomplete")
@@ -145,7 +149,10 @@ def render_accepted(facts: Facts, wanted: Settings) -> list[dict[str, str]] | No
 
 
 def _check_progress(facts: Facts, wanted: Settings, waits: str) -> Condition | None:
-    """Return ParametersApplied=False while parameters are undelivered or need a restart; otherwise None."""
+    """Return ParametersApplied=False while parameters are undelivered or need a restart; otherwise None.
+
+    `waits` describes what a pending restart is waiting for.
+    """
     pods = list_reachable(facts)
     pending = {pod.name: names for pod in pods if (names := restart_names(facts, pod, wanted))}
     if pending:

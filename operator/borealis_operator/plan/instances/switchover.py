@@ -160,14 +160,20 @@ def _check_request(facts: Facts, epoch: int) -> Postponement | None:
 
 
 def _postpone(trigger: SwitchoverTrigger, why: Condition, *, brief: bool = False) -> Postponement | None:
-    """Postpone the switchover, or return None if the writer's pod is terminating, since a failover follows anyway."""
+    """Postpone the switchover, or return None if the writer's pod is terminating, since a failover follows anyway.
+
+    `brief` means that the obstacle may disappear without any event that triggers a reconcile pass.
+    """
     if trigger.reason is FailoverReason.POD_DELETED:
         return None
     return Postponement(condition={**why, "message": f"{trigger.message}, but {why['message']}"}, brief=brief)
 
 
 def _find_blocker(facts: Facts, agenda: Agenda, writer: Pod, heard: int) -> str:
-    """Return why no switchover may start now, regardless of the successor; empty if one may."""
+    """Return why no switchover may start now, regardless of the successor; empty if one may.
+
+    `agenda` has the cluster's other operations, which may conflict. `heard` is the number of reachable volume members.
+    """
     status = facts.cluster.status
     if wait := agenda.find_wait(Operation.SWITCHOVER):
         return wait.message

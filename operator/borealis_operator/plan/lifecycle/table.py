@@ -1,4 +1,7 @@
-"""The conflict table for each ordered pair of operations. No other module knows which ones exclude each other."""
+"""Defines which cluster operations, such as a backtrack, an upgrade or a stop, may run at the same time.
+
+The table has an entry for each ordered pair of operations. No other module knows which ones exclude each other.
+"""
 
 from enum import StrEnum
 from typing import Final
@@ -7,7 +10,7 @@ from borealis_engine.contract.operations import Operation
 
 
 class Verdict(StrEnum):
-    """What happens to an operation that is requested while another one runs."""
+    """What happens to a cluster operation, such as a backtrack or an upgrade, that is requested while another runs."""
 
     GO = "go"  # both run
     WAIT = "wait"

@@ -1,4 +1,7 @@
-"""The fields of the spec that decide how long data is kept. A field in `SETTINGS` is never reduced without notice."""
+"""The fields of the spec that decide how long data is kept.
+
+A reduction of a field in `SETTINGS` takes effect only after a notice period, during which the user can revert it.
+"""
 
 import math
 from collections.abc import Callable, Iterator

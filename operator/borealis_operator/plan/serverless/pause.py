@@ -1,4 +1,6 @@
-"""Decide the pause step of a cluster whose writer has paused (decision 117). Condition `Paused` records it.
+"""Decide how far to pause a serverless cluster whose idle writer has paused (decision 117).
+
+The condition `Paused` records the current step.
 
 Invariants: the endpoints stay unchanged, so a client reaches an agent in every step. No storage node stops while a
 server or a clone needs it. There is no failover unless the paused writer is lost or has given up.
@@ -51,7 +53,10 @@ ORDERS: Final = {  # for each step: the state to request, and the instance state
 
 
 def judge_pause(a: Assessment, activity: Activity | None) -> Pause:
-    """Decide the stage of the pause for a serverless cluster whose writer has paused. Any `activity` resumes it."""
+    """Decide the stage of the pause for a serverless cluster whose writer has paused.
+
+    `activity` is a reason to keep running, such as a client connection. Unless it is None, the cluster resumes.
+    """
     facts = a.facts
     written = facts.cluster.status.condition(PAUSE)
     states = [serverless.state for pod in facts.instance_pods if (serverless := read_serverless(pod))]

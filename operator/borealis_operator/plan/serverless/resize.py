@@ -1,6 +1,7 @@
-"""Resize a serverless cluster's instance pods to their current capacity, and report if Kubernetes prevents it.
+"""Resize a serverless cluster's instance pods to match their load, and report if Kubernetes prevents it.
 
-Only requests change. The limit of memory stays at the highest capacity, since lowering it could kill the server.
+Only the pods' resource requests change. The memory limit stays at the cluster's maximum capacity, since lowering it
+could kill the server.
 """
 
 from collections.abc import Iterator, Mapping
@@ -65,7 +66,7 @@ def resize_conditions(facts: Facts) -> Iterator[Condition]:
 
 
 def render_capacity(facts: Facts) -> float | None:
-    """Return `status.capacity`: the memory granted to the writer's pod, in serverless capacity units."""
+    """Return `status.capacity`: the memory granted to the writer's pod, in capacity units of 2 GiB."""
     serverless = read_serverless(facts.writer) if facts.writer else None
     if facts.writer is None or serverless is None or not serverless.capacity:
         return None

@@ -1,4 +1,4 @@
-"""The volume: its six storage nodes, their disks and claims, and the configuration that names them.
+"""Plan the volume's six storage nodes, their PVCs, and the volume configuration that lists them.
 
-`assess_storage` evaluates them once per pass. `steps`, `conditions` and `events` read its result.
+`assess_storage` evaluates them once per pass. The modules `steps`, `conditions` and `events` read its result.
 """

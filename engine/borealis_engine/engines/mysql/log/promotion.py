@@ -45,12 +45,18 @@ class MysqlPromotion:
 
     @property
     def unread(self) -> tuple[int, int] | None:
-        """Return the binlog file number and offset that the agent will next read for the volume; None on a replica."""
+        """Return the binlog file number and offset from which the agent next reads log to send to the volume.
+
+        Return None on a replica.
+        """
         return self._gate.tail.position if self._gate else None
 
     @property
     def logged(self) -> Lsn:
-        """Return the volume LSN up to which this server's own binlog contains all transactions since it started."""
+        """Return the LSN up to which this server has written the volume's transactions to its local binlog files.
+
+        The files cover only the time since the server started.
+        """
         return self._gate.answered if self._gate else self._feed.applier.marks.applied
 
     async def replay_to(self, end: Lsn) -> None:

@@ -78,7 +78,10 @@ def _make_gap(message: str) -> LogEvent:
 async def collecting_reports(
     path: Path, sink: LogSink | None, on_plaintext: Callable[[int], None]
 ) -> AsyncIterator[None]:
-    """Read the plugin's reports from the named pipe while the context is active, and drain the pipe on exit."""
+    """Read the audit reports of mysqld's plugin from the named pipe `path` while the context is active.
+
+    The pipe is drained on exit. `on_plaintext` is called with 1 for each login that was refused for not using TLS.
+    """
     pipe = os.open(path, os.O_RDWR)  # also for writing, or the reader would see EOF before mysqld has started
     reader = ReportReader(pipe, sink, on_plaintext)
     try:

@@ -27,6 +27,8 @@ def render_displacement(table: TableDefinition, present: Sequence[PresentColumn]
     """Return the clauses that make an ALTER TABLE first drop a generated invisible primary key; empty if unneeded.
 
     A new AUTO_INCREMENT column is numbered from 1 in the order of that key, so all replicas assign the same values.
+
+    `present` lists the table's existing columns.
     """
     generated = any(each.name == GENERATED and each.numbered and each.in_key and each.invisible for each in present)
     if not (generated and may_displace_generated_key(table)):

@@ -34,7 +34,8 @@ class SourceColumn:
 def find_garbled(code: Code, charset: str, sql_mode: str, sources: Iterable[SourceColumn] = ()) -> str:
     """Describe the part of a CREATE TABLE that replicas would misread after mysqld has rewritten it for the binlog.
 
-    Return an empty string if there is no such part.
+    Return an empty string if there is no such part. `code` is the statement's tokens, and `sources` are the columns
+    that a CREATE TABLE ... SELECT may copy.
     """
     defining = list(takewhile(lambda token: token.key != "from" or token.depth > 0, code))
     texts = [token.name for token in defining if token.kind is not TokenKind.SIGN]

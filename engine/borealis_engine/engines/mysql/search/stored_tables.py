@@ -26,7 +26,7 @@ _ESCAPED: Final = re.compile(r"@00([0-7][0-9a-f])|@[0-9a-f]{4}|@..")
 
 
 class StoredTables:
-    """The table files of one page image, indexed by the names that the tables have at the scan's current position."""
+    """The InnoDB files of one page image, by table name. A binlog search updates the names as it finds renames."""
 
     def __init__(self, files: StoredFiles) -> None:
         self._files = files

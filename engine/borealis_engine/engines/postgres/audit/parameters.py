@@ -1,7 +1,7 @@
-"""The parameters of a PostgreSQL that keeps an audit log or exports its log. Pure.
+"""The PostgreSQL parameters that are required for audit logging or for exporting the server log. No I/O.
 
-They are on its command line, which overrides every file. PostgreSQL lets only a superuser change any of them for a
-session, a function, a role or a database.
+They are passed on the server's command line, which overrides all configuration files. PostgreSQL lets only a superuser
+change any of them for a session, a function, a role or a database.
 """
 
 from collections.abc import Mapping

@@ -1,7 +1,7 @@
 """Keeps the script of an extension, which the superuser runs, from calling a user's code.
 
-A script finds functions and operators by a search path with its schema. A user who may create objects there could add
-one whose arguments fit a call better than those of the intended one.
+The script runs with the extension's schema on its search path. A user who may create objects there could add a function
+or operator whose argument types match a call better than those of the intended one.
 """
 
 import asyncio
@@ -69,5 +69,9 @@ def _list_calls(scripts: Path, name: str) -> list[str]:
 
 @lru_cache(maxsize=1024)
 def _read_calls(file: Path, changed_ns: int) -> frozenset[str]:
-    """Return the function names that a script calls. Cached, because a blocked extension is retried every minute."""
+    """Return the names of the functions that an extension's SQL script calls.
+
+    The result is cached, because an extension that was refused as unsafe is retried every minute. The file's timestamp,
+    `changed_ns`, serves only as part of the cache key.
+    """
     return frozenset(word[1].decode().lower() for word in _WORD.finditer(file.read_bytes()) if word[2])

@@ -179,7 +179,7 @@ def render_status(write: Lsn, flush: Lsn, apply: Lsn, now: float) -> bytes:
 
 
 def render_feedback(xmin: int, now: float) -> bytes:
-    """Return a CopyData with hot-standby feedback. `xmin` has the epoch in its upper half, and 0 means none."""
+    """Return a CopyData with hot standby feedback. `xmin` has the XID epoch in its upper 32 bits; 0 means no xmin."""
     return packet(b"d", _FEEDBACK.pack(b"h", timestamp(now), xmin & 0xFFFFFFFF, xmin >> 32, 0, 0))
 
 

@@ -1,9 +1,9 @@
 """Finds record boundaries in WAL: to send readers only complete records, and to find the WAL's end after an election.
 
 Only page headers and record lengths are read (access/xlog_internal.h, access/xlogrecord.h, PostgreSQL 15 to 19). The
-end of the log that is *held* is persisted by the storage nodes and never derived here. Invariant: a returned end is the
-end of a record whose bytes were all passed in, as PostgreSQL counts it. It is 8-byte aligned. If the record fills its
-page, it is the page boundary. For a segment switch, it is the end of the segment.
+storage nodes record how many bytes of log they store; that is never derived here. Invariant: a returned end is the end
+of a record whose bytes were all passed in, as PostgreSQL counts it. It is 8-byte aligned. If the record fills its page,
+it is the page boundary. For a segment switch, it is the end of the segment.
 
 The zeros after a segment switch count as its bytes. So a reader never replays a switch that an election may cut off.
 """
@@ -37,7 +37,7 @@ class WalMalformed(ValueError):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Record:
-    """One complete record: [start, end) in LSNs, with its resource manager and masked info."""
+    """A complete WAL record: its LSN range [start, end), its resource manager, and that manager's bits of xl_info."""
 
     start: Lsn
     end: Lsn

@@ -68,7 +68,8 @@ class PostgresPromotion:
         """Prepare the promotion of the standby at `sql_address`.
 
         `given_up` is set when a backend stops waiting for its commit to become durable. `rules` controls the preloaded
-        library's durability checks, and is None if the server was started without a shared writer lease.
+        library's durability checks, and is None if the server was started without the shared memory through which the
+        agent publishes the writer's lease.
         """
         self.rules = rules
         self._installation = installation

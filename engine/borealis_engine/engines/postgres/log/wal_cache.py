@@ -64,12 +64,19 @@ class _WalTable(ctypes.Structure):
 
 
 class WalCache:
-    """Limits the size of one server's pg_wal. Without the preloaded library, PostgreSQL retains WAL as usual."""
+    """Limits the size of one server's pg_wal by evicting segments, which can be fetched from the volume again.
+
+    This requires Borealis's preloaded C library. Without it, PostgreSQL retains WAL as usual.
+    """
 
     def __init__(
         self, data: Path, folder: Path, records: RecordStream, segments: Segments, halt: Callable[[], None]
     ) -> None:
-        """Create the shared memory file in `folder`, which PostgreSQL must be able to access, or raise AttachFailed."""
+        """Create the shared memory file that passes pg_wal's size limit to PostgreSQL, or raise AttachFailed.
+
+        The file is in `folder`, which PostgreSQL must be able to access. `halt` is called to stop the server if it
+        needs WAL that the volume has removed.
+        """
         self.full_disk = FullDisk()
         self._data = data
         self._records = records

@@ -1,7 +1,7 @@
 """Notices changes of roles and databases that PostgreSQL applies only to new sessions.
 
-A new client of the proxy gets an old server connection. Unless that is renewed, the client misses `ALTER ROLE ... SET`,
-passes a revoked CONNECT, or works as the role that had its name before.
+A new client of the proxy is given a pooled server connection. Unless that connection is reopened, the client misses
+`ALTER ROLE ... SET`, connects although CONNECT was revoked, or acts as an earlier role of the same name.
 """
 
 import asyncio

@@ -55,7 +55,10 @@ class _OpenTransaction:
 
 
 class WalScan:
-    """PostgreSQL's `TransactionScan`. It loads a database's catalogs when the WAL first refers to that database."""
+    """Scans WAL for transactions that destroyed data. Implements `TransactionScan`.
+
+    A database's catalogs are loaded when the WAL first refers to that database.
+    """
 
     def __init__(self, terms: ScanTerms) -> None:
         self.start = terms.redo

@@ -1,4 +1,6 @@
 """Replication slots: logical slots survive a failover (decision 110), and the WAL that slots retain is limited.
 
-watch > lasting > store | segments | library > state_file
+Each module imports only those to its right:
+
+watch > lasting > store | library > state_file
 """

@@ -20,9 +20,10 @@ _CLIENTS: Final = """
 async def wake_idle_sessions(
     sql_address: SqlAddress, peer: str, is_young: Callable[[int], bool]
 ) -> AsyncGenerator[int, None]:
-    """Signal the client backends to close, and yield how many remain. See `Writer.close_idle_sessions`.
+    """Signal idle client backends to exit for a switchover, and repeatedly yield how many client backends remain.
 
-    A backend that has exited has also flushed its table statistics.
+    Only clients at the address `peer` are affected, or all if it is empty. `is_young` returns whether the session from
+    a given client port is too new to be closed. A backend that has exited has also flushed its table statistics.
     """
     woken = set[int]()
     with sql_errors():

@@ -2,7 +2,7 @@
 
 They are rows of the shared catalog pg_shseclabel whose class is not that of any labeled object. Unlike a table, a
 catalog is in no publication and no dump, and no user can lock or change it. pg_upgrade loses these rows, so a major
-upgrade copies the CARRIED kinds itself.
+upgrade copies the kinds of rows that must survive it (`CARRIED`) separately.
 """
 
 from enum import StrEnum

@@ -1,4 +1,4 @@
-"""Runs pg_upgrade on two data directories, and turns its errors into upgrade blockers."""
+"""Runs pg_upgrade from an old data directory to a new one, and explains its failures to the user."""
 
 import asyncio
 import os

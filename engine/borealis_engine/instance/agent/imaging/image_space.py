@@ -39,13 +39,16 @@ class ImageSpace:
         self.rewritten = changed * min(self._stored, self._database) // max(1, self._database)
 
     def note_streamed(self, blob: str, size: int) -> None:
-        """Count a blob that is uploaded during a capture."""
+        """Record a blob of `size` bytes that is uploaded while its page image is still being created."""
         self._unpublished.add(blob)
         if self._waiting.pop(blob, None) is None:
             self._streamed += size
 
     def note_capture(self, name: str, manifest: Manifest, files: Mapping[str, int]) -> None:
-        """Replace the estimate with the sizes of the `files` that a captured image has to upload."""
+        """Replace the estimated upload size with the actual one, once a page image has been created locally.
+
+        `name` is the name of the image's manifest. `files` maps each blob that has to be uploaded to its size.
+        """
         self._database = manifest.point.size
         self._stored = manifest.stored_size
         self.note_changes(written=0, logged=0)
@@ -63,9 +66,10 @@ class ImageSpace:
         self._unpublished = set()
 
     def take_garbage(self, needed: Set[str]) -> list[str]:
-        """Return and forget the blobs and manifests of unpublished page images that the new capture does not need.
+        """Return and forget the blobs and manifests that failed attempts to create a page image have left unused.
 
-        Call this at the end of a capture, with the names that it uses in `needed`. The caller deletes the result.
+        Call this once a new page image has been captured, with the names of its blobs in `needed`. The caller deletes
+        the result.
         """
         garbage = self._unpublished - needed
         self._unpublished -= garbage

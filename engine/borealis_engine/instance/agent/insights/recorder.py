@@ -1,7 +1,7 @@
 """Records a sample of the performance history every 15 seconds, for as long as the agent runs.
 
-Invariants: recording never waits for a storage node. It does not count as activity for `service.rest`, and a paused
-instance records nothing.
+Invariants: recording never waits for a storage node. It does not keep the agent from being considered idle
+(`service.rest`), and a paused instance records nothing.
 """
 
 import asyncio
@@ -27,7 +27,7 @@ LATE_S: Final = 0.05  # margin after the end of an interval, because a timer may
 
 
 class HistoryRecorder:
-    """The performance history of one agent. It outlives the agent's servers."""
+    """Records one pod's performance metrics over time. The history survives restarts of the database server."""
 
     def __init__(self, pod: str, attachment: Attachment, volume: Members, refresh: Callable[[], object]) -> None:
         """Create the recorder of one pod's performance history.

@@ -31,7 +31,7 @@ class _Sums:
 
 
 class LoadHistory:
-    """The load of one instance. It outlives the instance's servers."""
+    """Recent samples of one instance's active sessions. They survive restarts of the database server."""
 
     def __init__(self) -> None:
         self.enabled = True
@@ -76,11 +76,14 @@ class LoadHistory:
         return _summarize([step for step in self._list_steps(now, RECENT_STEPS) if step])
 
     def publish(self, now: float) -> Load | None:
-        """Return the last minute's database load for unauthenticated clients, with statements only if public."""
+        """Return the last minute's database load for unauthenticated clients.
+
+        Statement texts are hidden, unless the settings allow every client to read them (`is_public`).
+        """
         return self.recent(now) if self.is_public() else hide_statements(self.recent(now))
 
     def take_unrecorded(self) -> Load | None:
-        """Return the load since the last call; None if that has no sample."""
+        """Return the database load since the previous call, or None if no sample was taken since then."""
         load = _summarize([self._unrecorded])
         self._unrecorded = _Sums()
         return load
@@ -92,7 +95,10 @@ class LoadHistory:
         return LoadReport(enabled=self.enabled, recent=self.recent(now), history=history)
 
     def _list_steps(self, now: float, count: int) -> list[_Sums | None]:
-        """Return the last `count` time steps. The current step is left out until it has a sample."""
+        """Return the session counts of the last `count` intervals of STEP_S seconds; None for one without samples.
+
+        The current interval is left out until it has a sample.
+        """
         number = int(now // STEP_S)
         end = number + (number in self._steps)
         return [self._steps.get(each) for each in range(end - count, end)]

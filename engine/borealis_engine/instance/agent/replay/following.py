@@ -18,7 +18,7 @@ UNKNOWN: Final = ReplayProgress(receive=Lsn(0), replay=Lsn(0), epoch=Epoch(0), c
 
 
 class Following:
-    """The replay progress of one replica. Each replica has a new object."""
+    """The replay progress of one replica server. It is not reused when the instance starts a new server."""
 
     def __init__(self) -> None:
         self.progress = UNKNOWN  # as of the last `observe`

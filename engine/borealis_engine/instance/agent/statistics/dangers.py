@@ -29,7 +29,7 @@ _TITLES: Final = {
 
 
 def judge_age(figures: ServerFigures, limits: Thresholds) -> DangerReason | None:
-    """Return how near wraparound is; None if it is far."""
+    """Return the severity of the transaction ID wraparound risk, or None if it is below the warning threshold."""
     age = _find_age(figures)
     if age >= STOP_AGE:
         return DangerReason.WRAPAROUND_STOP
@@ -44,7 +44,7 @@ def has_older_multixacts(figures: ServerFigures) -> bool:
 
 
 def judge_connections(figures: ServerFigures, limits: Thresholds) -> DangerReason | None:
-    """Return how near the connections are to their limit; None if they are far."""
+    """Return whether connection slots are running low or exhausted; None if usage is below the warning threshold."""
     percent = 100 * figures.connections / max(figures.connection_limit, 1)
     if percent < limits.connections_percent:
         return None

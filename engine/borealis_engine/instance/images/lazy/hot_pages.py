@@ -1,7 +1,8 @@
 """The list of hot pages: those that the writer has in its buffers. The next instance fetches them first.
 
-The list is text, the hottest extent first, with ";" between two extents. Each has the path of its file, its number in
-the file, and 128 binary digits: one for each group of eight pages, the last group first. The SQL engine makes the list.
+The list is text, the hottest extent first, with ";" between two extents. Each entry has the file's path, the extent's
+number in that file, and 128 binary digits: one for each group of eight pages, the last group first. The SQL engine
+makes the list.
 """
 
 import asyncio

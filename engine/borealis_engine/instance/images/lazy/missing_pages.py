@@ -39,7 +39,7 @@ class MissingPages:
     """The agent's handle on the shared memory map of one server's missing pages."""
 
     def __init__(self, data: Path) -> None:
-        """Open the map of the data directory `data`."""
+        """Open the shared memory map that records which pages of the data directory `data` are not on the disk."""
         self.data = data
         self._file = data / FOLDER / MAP
         self._descriptor = os.open(self._file, os.O_RDWR)
@@ -83,7 +83,7 @@ class MissingPages:
 
     @property
     def environment(self) -> Mapping[str, str]:
-        """Return the variables with which the server has to be started."""
+        """Return the environment variables that make the server preload the library that handles missing pages."""
         return {"LD_PRELOAD": name_library(LIBRARY), VARIABLE: str(self._file)}
 
     @property
@@ -149,7 +149,10 @@ class MissingPages:
                 raise
 
     def drop_claims(self) -> None:
-        """Mark the pages that a killed process was writing as missing again. No other process may be using the map."""
+        """Mark the pages that a killed process was writing as missing again.
+
+        No other process may be using the shared map of missing pages during the call.
+        """
         self._call("drop_claims")
 
     def unclaimed(self, inode: int, extent: int) -> int:
@@ -161,7 +164,7 @@ class MissingPages:
         return self._read_bits(inode, extent, Bit.PRESENT)
 
     def take_used(self, inode: int, extent: int) -> int:
-        """Return the pages of an extent that were read, written or filled since the last call."""
+        """Return a bitmap of an extent's pages that were read, written or fetched since the last call."""
         pages = layout.Bits()
         self._call("take_used", inode, extent, pages)
         return parse_bits(pages)
@@ -202,7 +205,7 @@ class MissingPages:
         return parse_bits(pages)
 
     def _call(self, function: str, *arguments: object) -> int:
-        """Call a function of the library. Raise OSError if it returns an error."""
+        """Call a C function of the preload library on the shared map of missing pages. Raise OSError if it fails."""
         done = int(getattr(load_library(), f"borealis_{function}")(self._address, *arguments))
         if done < 0:
             raise OSError(-done, os.strerror(-done), str(self.data))
@@ -210,7 +213,10 @@ class MissingPages:
 
 
 def is_available() -> bool:
-    """Return whether the library is built and not switched off. It is built where there is a C compiler."""
+    """Return whether the C library that lets a server fetch pages on demand is built and enabled.
+
+    The library is built only if a C compiler is available.
+    """
     return is_wanted() and LIBRARY.exists() and layout.MAGIC in LIBRARY.read_bytes()
 
 
@@ -221,7 +227,8 @@ def _render_patterns(patterns: Iterable[str]) -> tuple[int, ...]:
 def _map_beyond_end(owner: object, descriptor: int, length: int) -> int:
     """Memory-map `length` bytes of a file that is still shorter than that, and return the address.
 
-    The file can then grow without being remapped. Python's mmap module refuses such a mapping.
+    The file can then grow without being remapped. Python's mmap module refuses such a mapping. The memory is unmapped
+    when `owner` is garbage collected.
     """
     libc = ctypes.CDLL(None, use_errno=True)
     libc.mmap.restype = ctypes.c_ssize_t

@@ -33,7 +33,7 @@ class Prefetcher:
             self._changed.set()
 
     async def run(self) -> None:
-        """Fetch the pages in the order of their hints, until cancelled."""
+        """Fetch the pages that the server has asked to prefetch, in the order of its requests, until cancelled."""
         async with asyncio.TaskGroup() as batches:
             while await self._changed.wait():
                 self._changed.clear()

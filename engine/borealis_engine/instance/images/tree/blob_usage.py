@@ -19,7 +19,7 @@ class BlobUse(NamedTuple):
 
     @property
     def is_half_empty(self) -> bool:
-        """Return whether less than half of it is used."""
+        """Return whether the page image uses less than half of the blob's bytes."""
         return self.used * 2 < self.size
 
     def is_small(self, largest: int) -> bool:
@@ -28,7 +28,7 @@ class BlobUse(NamedTuple):
 
 
 class BlobUsage:
-    """Counts how many bytes of each blob are still referenced, in a page image of format 1.
+    """Counts how many bytes of each blob are still referenced, in a page image of the older format 1 (`FlatTree`).
 
     The counts are kept per *user*: the path of a data file, or None for the file tree's own metadata.
 

@@ -26,7 +26,7 @@ from borealis_engine.volume.proto.tree import (
 
 
 class FlatEditor:
-    """The `TreeEditor` of format 1."""
+    """Builds the next page image's file tree in the older format 1, which must be read as a whole."""
 
     format = FlatTree.format
 
@@ -80,7 +80,7 @@ class FlatEditor:
             self._lists.pop(path, None)
 
     def finish(self, directories: frozenset[str]) -> EditedTree:
-        """Write the changed hash buckets of the file index, complete the last blob, and return the new tree."""
+        """Write the changed parts of the page image's file index, finish the blob in progress, and return the tree."""
         buckets = self._write_buckets(directories)
         self._blobs.finish()
         names = self._blobs.names

@@ -1,4 +1,4 @@
-"""Writes the changed parts of a file tree of format 2."""
+"""Writes the changed parts of a page image's file tree in format 2, the format that is read on demand."""
 
 import json
 from collections import defaultdict
@@ -40,7 +40,7 @@ _NO_SECTION: Final = FileSection(0, (), (), b"")
 
 
 class IndexedEditor:
-    """The `TreeEditor` of format 2."""
+    """Builds the next page image's file tree in format 2, whose parts can be read on demand."""
 
     format = IndexedTree.format
 
@@ -49,8 +49,8 @@ class IndexedEditor:
     ) -> None:
         """Start building the next page image's file tree from the previous tree, `last`, writing into `blobs`.
 
-        `may_defer` returns whether a server can start before a given file exists. `inherited` has the sizes of blobs
-        that the previous image references, but that `last` does not list.
+        `may_defer` returns whether a server can start before a given file exists. `inherited` has the sizes of the
+        previous image's blobs if `last` has no stored root from which to read them, and is otherwise empty.
         """
         self._last = last
         self._nodes = last.nodes

@@ -1,4 +1,4 @@
-"""Writes the nodes of one file tree of format 2 into the blobs of its image."""
+"""Writes the metadata nodes of a page image's file tree (`IndexedTree`) into the image's blobs."""
 
 from collections import ChainMap
 from collections.abc import Iterable, Sequence
@@ -25,24 +25,27 @@ class NodeWriter:
         self._codec = RecordCodec(ChainMap({}, nodes.codec.keys) if blobs.encryptor else {})
 
     def write(self, place: str, items: Sequence[bytes]) -> Piece:
-        """Append a node. In an encrypted image, `place` is its associated data (AAD)."""
+        """Append a file tree node that consists of `items` to the current blob, and return the node's location.
+
+        `place` identifies the node within the tree. It is the associated data (AAD) if the node is encrypted.
+        """
         body = join_items(items)
         piece, text = self.blobs.write_linked(place, lambda home: render_node(self.blobs.resolve_names(body), home))
         self._written[piece] = text
         return piece
 
     def render_pieces(self, pieces: Sequence[Piece]) -> bytes:
-        """Serialize references to the nodes in `pieces`."""
+        """Serialize `pieces`, the locations of file tree nodes in blobs, so that another node can refer to them."""
         self._name_keys(pieces)
         return self._codec.render_pieces(pieces)
 
     def render_extent(self, extent: Extent) -> bytes:
-        """Serialize the layers of an extent."""
+        """Serialize the locations in blobs at which the pages of an extent (8 MiB of a file) are stored."""
         self._name_keys(layer.piece for layer in extent)
         return self._codec.render_extent(extent)
 
     def list_written(self) -> dict[Piece, bytes]:
-        """Return the new nodes, once the last blob is complete."""
+        """Return the content of each newly written file tree node, by location. All blobs must be finished first."""
         return {name_blob(piece, self.blobs.names): text for piece, text in self._written.items()}
 
     def _name_keys(self, pieces: Iterable[Piece]) -> None:

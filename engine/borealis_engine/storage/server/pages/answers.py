@@ -62,7 +62,7 @@ class PagesHost(NodeLock, PagePeers, Protocol):
     on_damage: DamageReport
 
     def stream(self, conn: Conn) -> Stream | None:
-        """Return a connection, or None once it is closed. The caller holds the lock."""
+        """Return the stream of the connection with ID `conn`, or None if closed. The caller holds the node's lock."""
 
 
 class Pages:

@@ -12,7 +12,7 @@ from borealis_engine.volume.core.leading.elector import Elector
 
 
 class SimulatedElector:
-    """Monitors the writer, and promotes `agent` when it fails. `reader` supplies the instance's replay position."""
+    """Promotes `agent` when the simulated writer fails. `reader` supplies the replay position of that agent."""
 
     def __init__(
         self,
@@ -40,7 +40,7 @@ class SimulatedElector:
         self._world.after(self._world.random.random() * self._core.interval, self._look)
 
     def answer(self, link: Link, envelope: m.Envelope) -> None:
-        """Process a member's answer."""
+        """Process a storage node's answer to a pre-vote, and start an election if one is due."""
         if self._world.now < self.stopped_until:
             self._world.at(self.stopped_until, self.answer, link, envelope)
         elif isinstance(envelope.message, m.PreVoteReply) and self.agent.proposer is None:

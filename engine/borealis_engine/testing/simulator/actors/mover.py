@@ -1,6 +1,7 @@
 """Simulates the operator's switchover and failover between regions: the real `decide_move`, fed with stale statuses.
 
-It also makes an instance campaign while its region writes, and now and then pushes the configuration again.
+It also asks an instance to run for election while its region is the primary, and occasionally resends the volume
+configuration.
 """
 
 from dataclasses import replace

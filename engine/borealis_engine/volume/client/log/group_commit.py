@@ -80,7 +80,7 @@ class GroupCommit:
             state.groups_left_at[at] = left_at
 
     def take_back(self, state: layout.LeaderState) -> None:
-        """Copy the state back from the native library."""
+        """Copy the group commit state from `state`, when Python takes over from the C fast path again."""
         self._waiting = state.pieces_waiting
         self._last_group = state.last_group
         self._largest_group = state.largest_group

@@ -42,7 +42,7 @@ ADOPTION_S: Final = 0.5  # the same for a relay whose region has become the prim
 
 
 class LeadershipState:
-    """Read-only properties of a candidacy or leadership, as of the protocol core's last input."""
+    """Read-only properties of a candidate or leader, as of the last event that its state machine has processed."""
 
     _core: Proposer
     _held = False  # see `hold_log`
@@ -92,6 +92,11 @@ class Leadership(LeadershipState):
         office: Office = WRITER,
     ) -> None:
         """Prepare an attempt to become the volume's leader. `start` begins the election.
+
+        `lease` is the duration of the leader's lease in seconds. `make_image` creates the initial page image if the
+        volume is new. `known` is the epoch whose leader is presumed dead, or 0. `backtrack` marks the new epoch as one
+        that rewinds the database. `eager` means that the current leader is about to resign. `office` says whether the
+        new leader will write log, copy another region's log, or only fence the old leader.
 
         Raise KeyMissing if the volume is encrypted and `keys` is None, because the log would be written unencrypted.
         """
@@ -168,7 +173,7 @@ class Leadership(LeadershipState):
             self._carry_on()
 
     def retain(self, plan: Retention) -> None:
-        """Send a retention plan to the members.
+        """Tell the storage nodes which page images to keep, and from which LSN (the floor) to keep log.
 
         Raise Misuse if the leadership is not established, or if the plan's floor is above the durable LSN.
         """
@@ -215,7 +220,7 @@ class Leadership(LeadershipState):
                 self._announcer.set(None)  # the library announces the durable LSN
 
     def configure(self, config: VolumeConfig) -> None:
-        """Adopt a configuration if it is newer than the current one."""
+        """Switch to the volume configuration `config` if it is newer than the current one."""
         self.take_back()
         self._core.configure(config)
         self.members.configure(config)

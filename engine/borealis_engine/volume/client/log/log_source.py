@@ -133,7 +133,10 @@ class NearestLogSource:
 
 
 async def ask_for_durable(source: LogSource, member: Member, start: Lsn = BEGINNING) -> tuple[History, Lsn]:
-    """Return the epoch history and durable LSN that one member knows. See `follow_log` for `start` and the errors."""
+    """Return the epoch history and durable LSN that one storage node knows, by briefly streaming its log from `start`.
+
+    Raise FeedBroken if the connection closes, and LogGone if the node has dropped the log at `start`.
+    """
     async with aclosing(source.follow_log(member, start)) as feeds:
         async for feed in feeds:
             if feed.history is not None:

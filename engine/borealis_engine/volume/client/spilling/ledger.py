@@ -38,9 +38,10 @@ class Ledger:
     """Records the blobs that one instance has spilled, and which storage nodes hold a copy of each."""
 
     def __init__(self, lease: str, on_change: Callable[[MemberId], None]) -> None:
-        """Create an empty record of the blobs that are spilled under the lease ID `lease`.
+        """Create an empty record of spilled blobs. `lease` is the ID of the instance data directory that owns them.
 
-        `on_change` is called with a storage node's ID when it has a new copy, or a change has to be sent to it.
+        `on_change` is called with a storage node's ID when that node has a new copy of a blob, or must be told of a
+        change to its copies.
         """
         self.lease = lease
         self.sizes: dict[str, int] = {}  # the bytes of each blob that was not released
@@ -98,7 +99,7 @@ class Ledger:
             self.release_copy(blob, id)
 
     def review(self, blob: str) -> None:
-        """Reassign which copy of a spilled blob is the primary one, and queue a check that it has enough copies."""
+        """Choose again which copy of a spilled blob must not be evicted, and queue a check of the number of copies."""
         if blob in self.sizes:
             self._assign_roles(blob)
             self.unchecked.add(blob)
@@ -139,7 +140,10 @@ class Ledger:
         return json.dumps({"lease": self.lease, "sizes": self.sizes, "copies": copies}, separators=(",", ":"))
 
     def load(self, text: str) -> None:
-        """Add what `dump` has returned. Raise ValueError if the text is malformed, or belongs to another lease."""
+        """Add the spilled blobs and their locations from `text`, the JSON that `dump` has returned.
+
+        Raise ValueError if the text is malformed, or was written for another data directory (`lease`).
+        """
         try:
             raw = json.loads(text)
             lease = raw["lease"]

@@ -63,7 +63,10 @@ class Elector:
         self._answers: dict[MemberId, tuple[float, bool]] = {}
 
     def look(self, config: VolumeConfig, end: tuple[int, int], now: float) -> list[MemberId]:
-        """Record the reader's current epoch and durable LSN (`end`), and return the members to ask for a pre-vote."""
+        """Return the storage nodes to ask whether they still have a leader; none if the log has advanced.
+
+        `end` is the reader's current epoch and durable LSN, which is compared with that of the previous call.
+        """
         self._advance(now)
         if end != self._end:
             self._end = end
@@ -112,9 +115,9 @@ class Elector:
     def decide(self, turn: Turn, *, lag_s: float, unhealthy: bool = False) -> Stand | None:
         """Return `Stand` if this reader should start an election now, or None if it should keep waiting.
 
-        Call this right after a storage node has answered. Returning `Stand` restarts the waiting period. `unhealthy`
-        means that the reader would probably fail soon as the writer. It then waits longer than all other instances,
-        including those that are still starting.
+        `turn` is the reader's position in the order of candidates. Call this right after a storage node has answered.
+        Returning `Stand` restarts the waiting period. `unhealthy` means that the reader would probably fail soon as the
+        writer. It then waits longer than all other instances, including those that are still starting.
         """
         if self._vacant is None or not turn.allowed:
             return None

@@ -44,7 +44,10 @@ class LentLeader(NamedTuple):
 
 
 class PeerProgress(NamedTuple):
-    """What the native library sent to one member, and its acks. `generation` is 0 if it sent no ack."""
+    """The log that the C fast path has sent to one storage node, and that node's acknowledgements.
+
+    `generation` is the membership generation in the node's latest acknowledgement, or 0 if there was none.
+    """
 
     acked: Lsn
     next: Lsn
@@ -97,7 +100,10 @@ def lend(leader: Leader) -> LentLeader | None:
 
 
 def _streams(peer: Peer, end: Lsn) -> bool:
-    """Return whether a member is streaming and has space for all log that the native library may send."""
+    """Return whether a storage node is receiving the log stream, and has space for HEADWAY bytes beyond the LSN `end`.
+
+    That covers all log that the C fast path may send before it returns to Python.
+    """
     return peer.stage is PeerStage.STREAMING and (peer.upto is None or end + HEADWAY <= peer.upto)
 
 

@@ -54,7 +54,10 @@ class Lease:
         return owner == state.owner or self.expired(state, now)
 
     def answer(self, pre_vote: PreVote, state: DurableState, position: Position, now: float) -> PreVoteReply:
-        """Return the answer to a pre-vote. The answer is not binding."""
+        """Return whether this node would vote for the candidate of `pre_vote`. The answer is not binding.
+
+        The answer includes `position`, which describes the extent of the node's log.
+        """
         reason = None
         if not self.admits(pre_vote.owner, state, now):
             reason = Reason.LEASE

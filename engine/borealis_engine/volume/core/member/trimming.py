@@ -1,10 +1,10 @@
 """Drops a storage node's old log once page images replace it.
 
-The leader sends the retention floor (`Retain`). The node applies it up to the durable LSN that it knows, and up to the
-newest image that it knows to be complete. Complete means that two zones had all blobs of the image; this node's own
-blobs may still be in transit. That is safe: a node holds only part of an image anyway, and a zone counts as lost until
-it has all blobs. Waiting would gain nothing, and a disk full of log would never have space for the blobs.
-Invariant: the log's start never falls, and never passes the durable LSN.
+The leader sends the retention floor (`Retain`). The node drops the log below it, but never beyond the durable LSN that
+it knows, or the newest image that it knows to be complete. Complete means that two zones had all blobs of the image;
+this node's own blobs may still be in transit. That is safe: a node holds only part of an image anyway, and a zone does
+not count as holding a copy until it has all blobs. Waiting would gain nothing, and a disk full of log would never have
+space for the blobs. Invariant: the log's start never falls, and never passes the durable LSN.
 """
 
 from collections.abc import Callable
@@ -23,7 +23,8 @@ class Trimming:
     def __init__(self, *, pipe: Pipeline, mark: Watermark, readable: Callable[[], Lsn]) -> None:
         """Prepare to drop a node's old log, by queuing journal records on `pipe`.
 
-        `readable` returns the LSN up to which the node's log is committed, synced, and not about to be truncated.
+        `mark` tracks the durable LSN that the node knows. `readable` returns the LSN up to which the node's log is
+        committed, synced, and not about to be truncated.
         """
         self._pipe = pipe
         self._mark = mark
@@ -32,7 +33,7 @@ class Trimming:
         self._replaced = NOWHERE  # where the log of the newest complete image begins
 
     def retain(self, floor: Lsn) -> None:
-        """Record that the volume needs no log below `floor`, a multiple of the log's alignment."""
+        """Record that the volume needs no log below `floor`, a segment boundary, and drop old log if possible."""
         self._floor = max(self._floor, floor)
         self.trim()
 
@@ -42,7 +43,7 @@ class Trimming:
         self.trim()
 
     def trim(self) -> None:
-        """Drop the log that neither the leader's retention plan nor the newest complete page image needs.
+        """Drop the log that is below both the leader's retention floor and the newest complete page image's log.
 
         Both of those bounds are segment boundaries, so only whole segments are dropped.
         """

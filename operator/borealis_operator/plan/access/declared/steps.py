@@ -63,7 +63,10 @@ def _delete_unused_secrets(a: AccessAssessment) -> Iterator[Delete]:
 
 
 def declaration_steps(a: AccessAssessment) -> Iterator[Patch]:
-    """Keep the finalizer on each object whose database or role must still be dropped, and write the statuses."""
+    """Update the status and the finalizer of each Database and DatabaseRole.
+
+    An object keeps its finalizer for as long as its SQL database or role still has to be dropped on deletion.
+    """
     for each in a.declared:
         declaration = each.declaration
         ready = _judge_readiness(a.facts, each)

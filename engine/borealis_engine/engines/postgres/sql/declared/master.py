@@ -92,7 +92,10 @@ class MasterSession:
 
     @asynccontextmanager
     async def enter(self, database: str, field: str) -> AsyncIterator["MasterSession"]:
-        """Open another session in a user's database. Raise SpecInvalid if the connection fails."""
+        """Open another session in a user's database. Raise SpecInvalid if the connection fails.
+
+        `field` is the spec field that error messages name as the cause.
+        """
         try:
             async with session(self.sql_address, database) as connection:
                 await connection.execute(OWN_AGAIN)

@@ -44,7 +44,10 @@ async def grant(session: MasterSession, name: str, group: str) -> None:
 
 
 async def grant_inherited(session: MasterSession, name: str, group: str, field: str) -> None:
-    """Grant a role the privileges of a group, unless it has them. Raise SpecInvalid if it does not inherit them."""
+    """Grant the role `group` to the role `name`, unless `name` already has its privileges.
+
+    Raise SpecInvalid, naming the spec field `field`, if `name` still does not inherit the privileges.
+    """
     if await inherits(session, name, group):
         return
     options = sql.SQL("with inherit true" if has_grant_options(session.connection) else "")
@@ -56,7 +59,10 @@ async def grant_inherited(session: MasterSession, name: str, group: str, field: 
 
 
 async def revoke(session: MasterSession, name: str, group: str, field: str) -> None:
-    """Revoke a membership that a declaration has granted. Raise SpecInvalid if another role has granted it too."""
+    """Revoke the role `group` from the role `name`, because the spec no longer requests that membership.
+
+    Raise SpecInvalid, naming the spec field `field`, if another grantor's grant remains.
+    """
     for grantor in await list_grantors(session, name, group):
         if not has_grant_options(session.connection):
             await session.run("revoke {} from {}", group, name)
