@@ -14,7 +14,10 @@ class MemoryApi(Api):
     """An API in memory that begins empty, and shorthands for tests."""
 
     def __init__(self, *, network: int = 250, history: int = 4096) -> None:
-        """Create nodes and namespaces; addresses are taken from 127.`network`.0.0/16."""
+        """Create nodes and namespaces; addresses are taken from 127.`network`.0.0/16.
+
+        `history` is the number of recent changes that are kept for resuming watches.
+        """
         self.addresses = AddressBook(network)
         super().__init__(Store(history=history), service_address=self.addresses.service)
         bootstrap(self)

@@ -1,8 +1,9 @@
 """Compatibility between releases for JSON that is stored or sent between pods.
 
-A reader ignores the fields of an object that it does not know, and keeps them if it writes that object again. A writer
-lists in the object's field `required` the new fields that a reader must not ignore. A reader refuses an object if it
-does not know one of those. No release removes a field or changes its meaning. Decision 057 has the reasons.
+A program that parses JSON ignores the fields of an object that it does not know, and keeps them if it writes that
+object again. A program that writes JSON lists in the object's field `required` the new fields that must not be ignored.
+A program that does not know one of those fields refuses the object. No release removes a field or changes its meaning.
+Decision 057 has the reasons.
 """
 
 import json

@@ -129,7 +129,8 @@ class Turn(JsonValue):
     def has_successor(self) -> bool:
         """Whether the cluster has another instance that could take over as the writer.
 
-        If it has, a writer that stops refuses connections for a while.
+        If so, an instance that loses the writer role waits briefly before it starts a server again, and refuses
+        connections meanwhile.
         """
         return self.places > 1
 

@@ -38,7 +38,10 @@ NICE: Final = 5  # as the materializer
 
 
 def open_members(environment: Environment) -> Members:
-    """Return this process's view of the volume, with its data keys. Raise KmsError."""
+    """Return what this process needs to access the volume: its configuration, TLS credentials and data keys.
+
+    Raise KmsError if the data keys cannot be decrypted.
+    """
     volume = environment.volume()
     key = read_kms_key(environment, volume)
     certificates = environment.folder(names.ENV_TLS_DIR, "mount the Secret <cluster>-tls-instance")

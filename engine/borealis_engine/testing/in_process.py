@@ -55,7 +55,7 @@ class InProcessNode:
         )
 
     def tls(self, role: str) -> Tls:
-        """Return the TLS contexts of a role."""
+        """Return the TLS contexts with the certificate of one kind of pod (`role`), such as an instance."""
         return load_tls(self.folders[role], cluster_uid=CLUSTER)
 
     def endpoint(self, role: str = ROLE_INSTANCE, generation: int = 1) -> Endpoint:

@@ -63,7 +63,8 @@ def plan_cluster(client: ApiClient, name: str, asked: Mapping[str, Any]) -> Clus
 def plan_new(client: ApiClient, name: str, asked: Mapping[str, Any]) -> ClusterPlan:
     """Plan a new cluster without checking whether its name is taken.
 
-    If `asked` has `source.snapshot`, the cluster inherits the settings of that Snapshot's cluster.
+    `asked` has the spec fields that the user requested. If they include `source.snapshot`, the cluster inherits the
+    settings of that Snapshot's cluster.
     """
     source = asked.get("source")
     if not isinstance(source, dict) or "snapshot" not in source or "snapshotNamespace" in source:
@@ -193,7 +194,11 @@ def await_cluster(client: ApiClient, name: str, progress: Progress, seconds: flo
 
 
 def creation_progress(cluster: Object, *, readers: bool = False) -> Verdict:
-    """Return the creation progress of a cluster. Raise Refused if it cannot become ready without user action."""
+    """Return DONE if a new cluster is ready, and otherwise what it is waiting for.
+
+    With `readers`, all requested readers must be ready too. Raise Refused if the cluster cannot become ready without
+    user action.
+    """
     status = read_status(cluster)
     if clusters.is_ready(cluster) and not (readers and status.readers < clusters.wanted_readers(cluster)):
         return DONE

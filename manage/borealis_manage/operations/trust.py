@@ -94,8 +94,9 @@ def find_trust(
 ) -> Trust:
     """Return the settings for verifying an endpoint's server, and write its CA certificates to `file`.
 
-    If the user supplied the server certificate, it may have other host names, or require the system's root CAs. The
-    cluster's CA Secret provides that information.
+    `endpoint` is a host name. It defaults to the writer endpoint, or with `reader` to the reader endpoint. If the user
+    supplied the server certificate, it may have other host names, or require the system's root CAs. The cluster's CA
+    Secret provides that information.
     """
     name = cluster["metadata"]["name"]
     secret = read_secret(client, cluster["metadata"]["namespace"], f"{name}-server-ca") or {}

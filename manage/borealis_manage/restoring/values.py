@@ -34,7 +34,11 @@ class WriterAddress(JsonValue):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RestoreOrder(JsonValue):
-    """The input of the restore job: the user's request, and the addresses of the clone and the cluster."""
+    """The input of the job that restores tables or a database.
+
+    It has the user's request, the address of the clone from which the data is copied, and that of the cluster which
+    receives the data.
+    """
 
     engine: str
     clone: WriterAddress

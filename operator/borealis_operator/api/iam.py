@@ -50,7 +50,7 @@ class IamSpec:
     unmapped_roles: tuple[str, ...] = ()  # roles of invalid entries; password login stays disabled for them
 
     def list_names(self, *kinds: IdentityKind) -> tuple[str, ...]:
-        """Return the distinct identity names in the mappings of the given kinds."""
+        """Return the distinct names of the external identities of these `kinds` that are mapped to database roles."""
         return tuple(dict.fromkeys(each.name for each in self.mappings if each.kind in kinds))
 
 

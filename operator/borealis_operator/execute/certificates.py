@@ -38,7 +38,7 @@ class Validity:
 def make_certificates(action: MakeCertificates, now: float) -> Iterator[Object]:
     """Issue the certificates of `action` and yield their Secrets, starting with the CA's if it is new.
 
-    Raise StateBroken if the CA is lost while its certificates are in use.
+    Raise StateBroken if the CA's Secret is missing while certificates that the CA has signed are in use.
     """
     cluster = action.cluster
     authorities = action.authorities

@@ -52,7 +52,7 @@ class FakeKube:
         return [copied(each) for each in found if wanted.items() <= (each["metadata"].get("labels") or {}).items()]
 
     async def read_path(self, path: str) -> Object:
-        """Return one of `documents`."""
+        """Return the response that the test has stored in `self.documents` for an API path, or raise NotFound."""
         if path not in self.documents:
             raise NotFound(f"GET {path}: 404")
         return copied(self.documents[path])
@@ -73,13 +73,13 @@ class FakeKube:
             raise AlreadyExists(f"{key} exists")
 
     async def apply(self, manifest: Manifest) -> Object:
-        """Set the fields of the manifest."""
+        """Imitate server-side apply: merge `manifest` into the stored object, or create the object."""
         key = _key(manifest)
         self._write("apply", key)
         return self.put(merge(self.objects.get(key, {}), manifest))
 
     async def replace(self, manifest: Manifest) -> Object:
-        """Replace the object of the manifest's resourceVersion."""
+        """Replace a stored object with `manifest`. Raise Conflict if their resourceVersions differ."""
         key = _key(manifest)
         self._write("replace", key)
         live = self._live(*key)
@@ -125,7 +125,7 @@ class FakeKube:
         return copied(stored)
 
     def remove(self, kind: str, namespace: str, name: str) -> None:
-        """Remove an object and all that it owns, without counting a write."""
+        """Remove an object and its dependents on behalf of a test, without recording a write by the operator."""
         gone = self.objects.pop((kind, namespace, name), None)
         uid = gone["metadata"]["uid"] if gone else ""
         for key, child in list(self.objects.items()):

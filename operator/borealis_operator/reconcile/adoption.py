@@ -14,7 +14,10 @@ from borealis_operator.plan.adoption.ownership import Leftovers, plan_adoption
 
 
 async def adopt_volume(executor: Executor, live: Raw, catalogue: Catalogue, *, now: float) -> bool:
-    """Let a DBCluster take over the existing volume that its annotation names. Return whether it did."""
+    """Let the DBCluster `live` adopt an existing volume, if it has an annotation with that volume's ID.
+
+    Return whether this call performed the adoption.
+    """
     if not (wanted := read_wanted_volume(live)) or live["metadata"].get("deletionTimestamp"):
         return False
     kube = executor.kube

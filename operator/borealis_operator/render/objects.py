@@ -62,7 +62,10 @@ def rfc3339(now: float) -> str:
 
 
 def render_diverged_snapshot(cluster: Cluster, name: str) -> Object:
-    """Return a Snapshot for the commits that only this region has. It has no owner, so only a user deletes it."""
+    """Return a Snapshot that preserves this region's commits which the primary region's log lacks.
+
+    The Snapshot has no owner reference, so only a user deletes it.
+    """
     metadata = {"name": name, "namespace": cluster.key.namespace}
     return {"apiVersion": API_VERSION, "kind": "Snapshot", "metadata": metadata, "spec": {"clusterName": cluster.name}}
 

@@ -119,7 +119,10 @@ def choose_defaults(place: LocalSettings) -> dict[str, str]:
 
 
 def choose_class_defaults(size: ClassSize, memory: int) -> dict[str, str]:
-    """Return the defaults for an instance class. The agent and the sessions need about 2 GiB beside the buffer pool."""
+    """Return the default mysqld options that depend on the instance class's CPU and memory.
+
+    The buffer pool is sized from `memory`, in bytes. The agent and the sessions need about 2 GiB beside it.
+    """
     return {
         "max_connections": str(min(max(size.memory // 12582880, int(DEFAULTS["max_connections"])), 16000)),
         "replica_parallel_workers": str(min(max(size.cpu, 4), 16)),

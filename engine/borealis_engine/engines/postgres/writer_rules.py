@@ -3,9 +3,9 @@
 The library (`preload/answers.c`) holds back a commit whose wait for the volume was cancelled, and blocks replies to
 clients after the lease has expired. For both it reads PostgreSQL's private memory by offset (`preload/internals.c`).
 
-Invariant: an instance becomes the writer only after each of those reads has returned what PostgreSQL reports by SQL.
-A standby has no waiting commits, so the proof is a part of each promotion. Until it has passed, the library holds back
-every cancelled commit of a user, by a rule that needs no offset. Decision 074 has the reasons.
+Invariant: an instance becomes the writer only after each of those reads has returned what PostgreSQL reports by SQL. A
+standby has no waiting commits, so this verification is part of each promotion. Until it has passed, the library holds
+back every cancelled commit of a user, by a rule that needs no offset. Decision 074 has the reasons.
 """
 
 import asyncio

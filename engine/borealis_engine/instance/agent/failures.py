@@ -55,7 +55,10 @@ class OwnFailures:
 
     @property
     def suspension_s(self) -> float:
-        """Return for how many seconds a new writer should suspend its optional tasks; 0 to run them immediately."""
+        """Return the seconds for which a new writer should postpone nonessential tasks, such as collecting statistics.
+
+        The result is 0 unless this instance has repeatedly failed as the writer, which such a task may have caused.
+        """
         count = self.last.count if self.last else 0
         excess = max(count - SUSPENDING_FAILURES, count + self._record.kills - SUSPENDING_ENDS)
         return 0.0 if excess < 0 else min(SUSPENSION_S * 2.0 ** min(excess, 16), LONGEST_SUSPENSION_S)
@@ -65,9 +68,10 @@ class OwnFailures:
         self._keep(replace(self._record, on_trial=epoch))
 
     def note_end(self, error: str, cause: Cause, *, served: bool, crashed: bool = False) -> None:
-        """Count the end of the leadership as a failure, unless it had become stable or the end was planned.
+        """Record that this instance's leadership has ended, which counts as a failure if it was early and unplanned.
 
-        `crashed` means that the server logged a crash. A writer's server that exits without one counts as killed.
+        `served` means that the instance had completed its promotion, and `crashed` that the server logged a crash. A
+        writer's server that exits without logging a crash is counted separately, as killed.
         """
         epoch = self._record.on_trial
         if not epoch:

@@ -1,7 +1,8 @@
 """Keeps the operator's last settings in the pod's run directory, which is in memory and outlives the container.
 
 A container starts with the settings that its pod was created with. If it restarts while the operator is down, those
-would admit an identity whose mapping has since been removed, and refuse one that was added.
+outdated settings would allow logins by an IAM identity that has since been removed from `spec.iam`, and refuse an
+identity that was added.
 """
 
 import logging

@@ -59,7 +59,7 @@ class RoleState:
         self._on_change()
 
     def begin_incarnation(self) -> None:
-        """Clear the flag that records whether the instance has served, because a new server is about to start."""
+        """Reset `served`, the flag that the current server has done useful work, before a new server starts."""
         self.served = False
 
     def mark_served(self) -> None:

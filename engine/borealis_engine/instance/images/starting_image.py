@@ -1,7 +1,10 @@
-"""What an instance starts from: image 0, which contains the beginning of the log, or a later image without any log.
+"""The two kinds of page image from which an instance starts.
+
+The initial image (image 0) contains the beginning of the log. A later image contains no log.
 
 Both kinds have a `name`, the digest of their blob or manifest. Replay needs the log from `log_start` on, and has made
-the database consistent at `end`. `keys` are those of the image's volume; an unencrypted image does not use them.
+the database consistent at `end`. `keys` are the data keys of the image's volume; an unencrypted image does not use
+them.
 """
 
 from typing import TypeAlias
@@ -32,7 +35,7 @@ class InitialImage:
 
 
 class LaterImage:
-    """An image of pages, which a materializer or a point-in-time recovery has made."""
+    """A page image other than the volume's initial one. The materializer or a point-in-time recovery has made it."""
 
     def __init__(
         self,

@@ -33,7 +33,7 @@ _WHOLE: Final = (1 << _EXTENT_BITS) - 1  # in place of an extent's number: all o
 
 
 class WrittenPages:
-    """A snapshot of the marks of written pages."""
+    """A snapshot of which pages of which files the database server has written since the last page image."""
 
     def __init__(self, marks: Mapping[int, int], *, full: bool) -> None:
         self.full = full
@@ -57,7 +57,7 @@ class WrittenPages:
         return any(self.inodes.get(inode) != other.inodes.get(inode) for inode in map(reduce_inode, inodes))
 
     def of(self, inode: int) -> Mapping[int, int] | None:
-        """Return a file's written pages as bits, by the number of their extent. None stands for all pages."""
+        """Return a bit mask of a file's written pages for each extent number; None if all pages count as written."""
         marks = self.inodes.get(reduce_inode(inode), {})
         return None if _WHOLE in marks else marks
 
@@ -108,7 +108,7 @@ class WriteNotes:
         struct.pack_into("=Q", self._table, 24, 0)
 
     def dump(self) -> bytes:
-        """Return the whole table, compressed."""
+        """Return a compressed copy of the shared memory table of written pages, which `load` can restore."""
         return zlib.compress(self._table, 1)
 
     def load(self, dumped: bytes) -> None:

@@ -63,7 +63,10 @@ def parse_headers(token: str, audience: str, *, now: float) -> Mapping[str, str]
 
 
 class Sts:
-    """Asks one endpoint of STS who has signed a request. Logins with one token share one request."""
+    """Asks an AWS STS endpoint which identity has signed a login token.
+
+    Concurrent logins with the same token share one request to STS.
+    """
 
     def __init__(self, url: str, session: aiohttp.ClientSession) -> None:
         self.url = url
@@ -73,7 +76,7 @@ class Sts:
         self._waiting: dict[bytes, asyncio.Task[Identity | LoginRefused]] = {}  # likewise
 
     async def identify(self, headers: Mapping[str, str]) -> Identity:
-        """Ask STS who signed the headers from `parse_headers`. Raise LoginRefused if it names no identity."""
+        """Ask AWS STS which identity signed a login token's `headers`. Raise LoginRefused if STS confirms none."""
         digest = hashlib.sha256(json.dumps(headers, sort_keys=True).encode()).digest()
         if known := self._known.get(digest):
             return known

@@ -9,7 +9,7 @@ MOST: Final = 256  # maximum number of queued reports; a scan of a damaged file 
 
 
 class Harm(Enum):
-    """What a damaged page means for the database."""
+    """The consequence of a corrupt page: whether statements fail, and whether the volume has a copy of the page."""
 
     LOGGED = auto()  # statements fail, and the volume has the page
     UNLOGGED = auto()  # statements fail, and no other instance has the page
@@ -27,13 +27,13 @@ class DamagedPage:
 
 
 class DamageReports:
-    """Passes reports from the thread that reads the server's log to the agent."""
+    """A queue of corrupt pages, filled by the thread that reads the server's error log and emptied by the agent."""
 
     def __init__(self) -> None:
         self._waiting = deque[DamagedPage](maxlen=MOST)
 
     def add(self, page: DamagedPage) -> None:
-        """Report a page. Any thread may call this."""
+        """Queue a page that the server has reported as corrupt. Any thread may call this."""
         self._waiting.append(page)
 
     def take(self) -> set[DamagedPage]:

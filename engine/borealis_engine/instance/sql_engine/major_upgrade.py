@@ -44,15 +44,18 @@ class MajorUpgrade(Protocol):
         """The engine of the old version."""
 
     async def convert(self, server: Server, conversion: Conversion) -> Converted:
-        """Shut down a server of `source` that was promoted at the end of the log, and make the new directory.
+        """Shut down the old version's `server`, and convert its data directory to one of the new major version.
 
-        Table files keep their inodes and relative paths. The old version cannot use its directory afterwards.
-        Raise UpgradeBlocked for problems that only the user can fix.
+        The server must have been promoted at the end of the log. Table files keep their inodes and relative paths. The
+        old version cannot use its directory afterwards. Raise UpgradeBlocked for problems that only the user can fix.
         """
 
 
 def list_parameter_blockers(refused: Mapping[str, str], *, excepted: Container[str] = ()) -> list[str]:
-    """Return a message for each parameter that the new version refuses. `refused` has the reasons by name."""
+    """Return a message for each parameter that the new version refuses, except those named in `excepted`.
+
+    `refused` maps parameter names to the reasons for the refusal.
+    """
     return [
         f"spec.parameters.{name}: {why}; change or remove it" for name, why in refused.items() if name not in excepted
     ]

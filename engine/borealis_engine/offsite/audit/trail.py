@@ -1,4 +1,7 @@
-"""The `LogSink` of an agent: it numbers the records, prints those of the audit log, and queues all for export."""
+"""Collects an agent's audit log and server log records: numbers them, and queues them for export.
+
+Audit records are also printed to standard output.
+"""
 
 import json
 import secrets
@@ -21,7 +24,7 @@ SERVER_KINDS: Final = (RecordKind.MESSAGE, RecordKind.STARTED, RecordKind.STOPPE
 
 
 class LogTrail:
-    """Collects the log records of one agent process. `sql_engine.log_sink` documents the interface."""
+    """Collects the audit log and server log records of one agent process. Implements `LogSink`."""
 
     def __init__(
         self,
@@ -85,7 +88,10 @@ class LogTrail:
                 del self._identities[next(iter(self._identities))]
 
     def take_identity(self, ticket: str) -> str:
-        """Remove and return the identity stored under a login ticket; empty if there is none."""
+        """Remove and return the external identity that authenticated a token login; empty if none is stored.
+
+        `ticket` identifies the login, as in the earlier call of `note_identity`.
+        """
         with self._noting:
             return self._identities.pop(ticket, "")
 
@@ -95,7 +101,7 @@ class LogTrail:
             self.add_soon(RecordKind.GAP, f"statements are not recorded: {reason}")
 
     def report(self, **fields: Any) -> bool:
-        """Update fields of the status. Return whether the status changed."""
+        """Update fields of the instance's audit and log export status (`LogStatus`). Return whether it changed."""
         with self._noting:
             before, self.status = self.status, replace(self.status, **fields)
             return self.status != before

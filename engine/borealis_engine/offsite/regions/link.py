@@ -50,7 +50,7 @@ class PeerLinks:
         self._headers = {frames.ENCRYPTED: "true" if encrypted else "false"}
 
     async def follow_reports(self, peer: PeerRegion) -> AsyncGenerator[RegionReport, None]:
-        """Yield the peer's reports until the link breaks."""
+        """Yield the status reports of another region's gateway. Raise LinkBroken when the connection ends."""
         async with self._ask(peer, frames.REPORTS, SILENCE_S) as answer:
             async for report in read_statuses(answer.content, frames.parse_report):
                 yield report

@@ -51,7 +51,7 @@ def list_kept(parent: Path) -> list[Path]:
 
 
 def release(parent: Path) -> None:
-    """Remove the protection that `keep` gave to directories in `parent`, so that the next agent deletes them."""
+    """Remove the mark that preserves data directories in `parent`, so that a restarted agent deletes them."""
     (parent / KEPT).unlink(missing_ok=True)
 
 

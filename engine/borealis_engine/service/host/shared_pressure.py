@@ -52,5 +52,5 @@ class SharedPressure:
             self._table.next_turn = 0
 
     def spare_pages(self, *, is_short: bool) -> None:
-        """Make the server skip optional page writes while the volume is short of space (`is_short`)."""
+        """Tell the server whether the volume is short of space. If so, it skips page writes that only set hint bits."""
         self._table.is_short = is_short

@@ -1,6 +1,6 @@
-"""The few disk operations that the store needs.
+"""The file operations that a storage node needs from its disk.
 
-They are protocols, so that tests can use a disk that tears, fills up or fails.
+They are defined as `Protocol` classes, so that tests can simulate torn writes, a full disk and I/O errors.
 
 Invariant: the bytes of a file are durable once `File.sync` has returned, its name once `Disk.sync_directory` has. Names
 are relative to the disk's root. Operations raise OSError; the callers map it (`errors.disk_errors`).

@@ -213,6 +213,6 @@ def read_identity(disk: Disk) -> MemberIdentity:
 def read_volume(disk: Disk, *, unchecked: bool = False) -> str:
     """Return the volume's configuration as last stored, or an empty string if there is none.
 
-    Raise DiskCorrupt if it is damaged.
+    Raise DiskCorrupt if it is damaged. With `unchecked`, accept a file without a checksum, as in disk format 1.
     """
     return read_note(disk, VOLUME, unchecked=unchecked).strip() if VOLUME in disk.list("") else ""

@@ -27,9 +27,10 @@ def write_note(disk: Disk, name: str, line: str) -> None:
 
 
 def read_note(disk: Disk, name: str, *, unchecked: bool = False) -> str:
-    """Return the line of a file. Raise DiskCorrupt if the file is missing, unreadable or damaged.
+    """Return the text of a one-line metadata file, after verifying its checksum.
 
-    `unchecked` accepts a file of format 1, which has no checksum.
+    Raise DiskCorrupt if the file is missing, unreadable or damaged. With `unchecked`, accept a file without a checksum,
+    as in disk format 1.
     """
     with reading(name):
         file = disk.open(name)

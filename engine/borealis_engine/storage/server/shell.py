@@ -1,10 +1,12 @@
 """The I/O layer of a storage node, which connects the `Node` state machine to the network and the disk.
 
-Each connection has a thread (transport.stream): it passes messages in, executes the node's effects, and writes
-and syncs itself, so an append never changes threads between the socket and the disk. The event loop keeps what is rare:
-status, pulls, timers. Invariants: the node is touched only under `lock`, effects are carried out in order under it,
-and only writes, syncs and bulk answers are left to the calling thread; `persisted` is called only after the journal's
-append has returned; any failure of the disk takes the node out of service before anything else is answered.
+Each connection has a thread (`transport.stream`), which passes messages to the state machine and executes the actions
+(effects) that it requests, including disk writes and syncs. So an append never changes threads between the socket and
+the disk. The event loop handles infrequent work: the status, fetching from other members, and timers.
+
+Invariants: the state machine is accessed only under `lock`. Its actions are executed in order under that lock, except
+for writes, syncs and bulk responses, which the calling thread performs afterwards. `Node.persisted` is called only
+after the journal's append has returned. Any disk failure takes the node out of service before another response is sent.
 """
 
 import asyncio
@@ -58,7 +60,10 @@ Work: TypeAlias = fx.Persist | fx.StoreImage | fx.ServeLog | fx.ServeFeed | fx.S
 
 
 class Shell:
-    """Runs a node's state machine and executes its effects. `store` is None if the disk is unusable."""
+    """Runs a storage node's state machine, and performs the network and disk I/O that it requests.
+
+    `store`, the node's open data directory, is None if the disk is unusable.
+    """
 
     def __init__(
         self,
@@ -117,7 +122,7 @@ class Shell:
             self.lender.attach(conn, stream)
 
     def received(self, conn: fx.Conn, stream: Stream, data: bytes) -> None:
-        """Pass received data to the node and execute the resulting effects, in the connection's thread."""
+        """Pass received data to the state machine, and perform the I/O that it requests, in the connection's thread."""
         if isinstance(stream, WireStream) and self.lender and not data:
             self.lender.finish(conn, stream)
             return
@@ -140,7 +145,7 @@ class Shell:
         """Delay the response to a reader instance that asks whether the writer has failed (long polling).
 
         The delay makes idle readers ask less often. It ends early if the writer's lease expires, or if this node goes
-        out of service.
+        out of service. `is_long` means that the reader has asked for a delay of up to LONG_HOLD_S seconds.
         """
         acceptor = self.node.acceptor
         with self.lock:
@@ -174,7 +179,8 @@ class Shell:
     def extended(self, conn: fx.Conn, stream: Stream, epoch: Epoch, flush: Lsn, beat: int) -> None:
         """Acknowledge a log append that took the fast path and has now been synced.
 
-        If other messages arrived during the sync, the node's state machine decides which responses to send.
+        `flush` is the LSN at which the synced log ends, and `beat` is the sequence number of the leader's message. If
+        other messages arrived during the sync, the node's state machine decides which responses to send.
         """
         node = self.node
         work: list[Work] = []

@@ -50,7 +50,8 @@ class Space:
     def measure(self, *, idle: bool = False) -> None:
         """Measure the free disk space, and report it to the node's state machine.
 
-        Measurements are rate-limited, except after the PVC's size or the volume's leader has changed.
+        Measurements are rate-limited, except after the PVC's size or the volume's leader has changed. While the node is
+        `idle`, they are less frequent, and small changes are not reported if space is ample.
         """
         store = self._store
         node = self._node

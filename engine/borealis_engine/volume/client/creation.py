@@ -49,7 +49,10 @@ class ImageMaker:
         self._making: asyncio.Task[Image] | None = None  # outlives the candidacy that began it
 
     async def make(self) -> Image:
-        """Return the image, which is created once. Raise ImageNotMade if that fails; the next call tries again."""
+        """Return the volume's initial page image, creating it on the first call.
+
+        Raise ImageNotMade if the creation fails. The next call then tries again.
+        """
         if self._making is None or (self._making.done() and self._making.exception()):
             self._making = asyncio.create_task(self._create())
             self._making.add_done_callback(lambda made: made.cancelled() or made.exception())
@@ -69,7 +72,7 @@ class Creation:
         self.image: Image | None = None
 
     async def run(self) -> None:
-        """Make the image, then start an upload to each member."""
+        """Create the volume's initial page image, then start uploading it to each member."""
         try:
             image = self.image = self.image or await self._make_image()
         except ImageNotMade as error:

@@ -36,7 +36,11 @@ SPARED: Final = Spared()
 def cut_history(
     history: History, floor: Lsn, older: Iterable[tuple[Lsn, Lsn]] = (), spared: Spared = SPARED
 ) -> History:
-    """Prune `history` to the epochs of the log from `floor` on, and of the `older` (start, end) LSN ranges."""
+    """Return the epoch history without the epochs whose log is no longer retained.
+
+    The retained log is that from `floor` on, and the (start, end) LSN ranges in `older`. `spared` says how many recent
+    epochs and backtracks are kept regardless.
+    """
     count = len(history)
     kept = {0, *range(_find_before(history, floor), count), *range(count)[-spared.epochs :]}
     for start, end in older:

@@ -2,8 +2,8 @@
 
 Every message travels in an envelope (proto.frames) with the sender's configuration generation and identity. A node that
 finds another generation than its own, or another recipient, answers `Refused(reason=CONFIG)` with its whole
-configuration. LSNs are byte positions; `upto` and `end` are exclusive. The messages of each commit are NamedTuples,
-here and in `effects`, because a frozen dataclass takes longer to make.
+configuration. LSNs are byte positions; `upto` and `end` are exclusive. The messages that are exchanged for every commit
+are NamedTuples, here and in the module `effects`, because a frozen dataclass takes longer to make.
 """
 
 from dataclasses import dataclass, field
@@ -130,15 +130,15 @@ class Prepare:
 class BeginEpoch:
     """Ask the node to enter `epoch`: its log is to follow `history`, whose last entry is the sender's own epoch.
 
-    The node truncates its log at the common point. If it lacks the image `history[0].image`, or log below the last
-    entry's start, it fetches them from `donor`. Then it persists the entry and answers `EpochBegun`. `donor` is a
-    member that already holds the entry. It is empty if the sender has uploaded the image and the node needs nothing
-    else.
+    The node truncates its log where its own history diverges from `history`. If it lacks the initial page image
+    `history[0].image`, or log below the last entry's start, it fetches them from `donor`. Then it persists that last
+    entry and answers `EpochBegun`. `donor` is a member that already holds the entry. `donor` is empty if the sender has
+    uploaded the image and the node needs nothing else.
 
     The last `zeros` bytes below the last entry's start are zeros (padding after a segment switch), which no donor
-    holds. An encrypted volume has none: nodes cannot encrypt.
+    holds. An encrypted volume has no such padding, because storage nodes could not encrypt it.
 
-    If `upto` lies above the last entry's start, the node also pulls the log up to there before it answers. `stream`
+    If `upto` lies above the last entry's start, the node also fetches the log up to there before it answers. `stream`
     numbers the sender's connections to this node, as in `Append`: a message that the network held back on an older
     connection is refused. `floor` is the retention floor: members may have no older log. A node whose log ends below it
     restarts its log there.
@@ -224,9 +224,9 @@ class Subscribe:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PutImage:
-    """One piece of the upload of blob `image`, which has `size` bytes.
+    """One part of an upload of the volume's initial page image, whose digest is `image` and which has `size` bytes.
 
-    Pieces come in order; `ImageStored` answers the last.
+    The parts are sent in order. The node answers the last one with `ImageStored`.
     """
 
     image: str
@@ -237,7 +237,7 @@ class PutImage:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GetImage:
-    """Ask for the blob `image`; the answer is a sequence of `ImageData`."""
+    """Request the volume's initial page image, whose digest is `image`. The answer is a sequence of `ImageData`."""
 
     image: str
 
@@ -264,9 +264,9 @@ class Retain:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PutBlob:
-    """One piece of the upload of `blob`, which has `size` bytes and is named by its SHA-256.
+    """One part of the upload of `blob`, which has `size` bytes and is named by its SHA-256.
 
-    Pieces come in order. `BlobStored` answers the last one, once the blob is durable.
+    The parts are sent in order. `BlobStored` answers the last one, once the blob is durable.
     """
 
     blob: str
@@ -383,10 +383,11 @@ class ReleaseBlobs:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BeginSpill:
-    """Reserve `size` bytes for a blob of spilled pages under `lease`. `SpillRenewed` grants the request.
+    """Ask a node to reserve `size` bytes for a blob of spilled pages. It grants the request with `SpillRenewed`.
 
-    A private blob holds pages that one instance has spilled, and no image names it. It is `spare` if another node has
-    it too: a node that is short of space refuses and deletes such copies first.
+    Such a blob belongs to one instance, and no page image references it. `lease` is the ID under which the node keeps
+    that instance's blobs. `spare` marks a redundant copy of a blob that another node has too. A node that is short of
+    space refuses and deletes such copies first.
     """
 
     lease: str
@@ -541,10 +542,10 @@ class Ack(NamedTuple):
 
 
 class SpaceLeft(NamedTuple):
-    """A node's space limit: it accepts log of `epoch` below `upto`, which fits on its disk without using the reserve.
+    """A node's space limit: it accepts log of `epoch` below the LSN `upto`.
 
-    The node sends it to the leader on the connection of the appends: once on each connection, and whenever `upto` has
-    changed significantly.
+    That much log fits on its disk without using the space reserved for emergencies. The node sends this message to the
+    leader on the connection of the appends: once on each connection, and whenever `upto` has changed significantly.
     """
 
     epoch: Epoch
@@ -553,7 +554,7 @@ class SpaceLeft(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LogData:
-    """A piece of the log, in answer to `Read`. `last` marks the final piece."""
+    """Log bytes that start at `lsn`, in answer to `Read`. `last` marks the final message of the answer."""
 
     lsn: Lsn
     data: bytes
@@ -582,7 +583,7 @@ class ImageStored:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ImageData:
-    """A piece of a blob of `size` bytes, in answer to `GetImage`."""
+    """One part of the volume's initial page image, in answer to `GetImage`. The whole image has `size` bytes."""
 
     image: str
     size: int
@@ -599,7 +600,7 @@ class BlobStored:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BlobData:
-    """A piece of the range that `GetBlob` asked for. `size` is the length of the whole blob in bytes."""
+    """One part of the byte range that `GetBlob` asked for. `size` is the length of the whole blob in bytes."""
 
     blob: str
     size: int

@@ -76,7 +76,10 @@ class Walker:
             raise ValueError(f"the record at {format_lsn(state.start)} is malformed")
 
     def add_table(self, key: int, table: WalkTable, columns: bytes = b"") -> None:
-        """Add or replace a table. For a binlog, `columns` has the size of each column (`known_table` in walker.h)."""
+        """Register a database table under `key`, so that the log scan counts its row changes. Replace any old entry.
+
+        For a binlog, `columns` has the size of each column (see `known_table` in walker.h).
+        """
         if self._library is not None and not self._library.walker_add(self._native, key, table, columns, len(columns)):
             raise MemoryError
         self.tables[key] = table

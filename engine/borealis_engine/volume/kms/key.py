@@ -26,7 +26,11 @@ class WrappingKey:
 
 
 class KmsKey(Protocol):
-    """One key of a KMS. Each call reads the Secret again, and raises KeyRefused or KmsUnreachable."""
+    """A key in a key management service (KMS).
+
+    Each call rereads the Kubernetes Secret that configures access to the key. A failed call raises KeyRefused or
+    KmsUnreachable.
+    """
 
     key_id: str  # as `spec.kmsKeyId` names it
     check_s: float  # seconds between two checks that the key can still be used

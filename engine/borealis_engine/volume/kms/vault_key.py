@@ -52,7 +52,10 @@ class VaultKey:
         return self._renewal.warning
 
     def generate(self) -> WrappingKey:
-        """Return a new wrapping key. Its ciphertext begins with `vault:VERSION:`."""
+        """Generate a key for encrypting the volume's data keys. Return it both in plaintext and encrypted by Vault.
+
+        The ciphertext begins with `vault:VERSION:`, which names the version of the transit key.
+        """
         with self._transit() as transit:
             data = transit.generate_data_key(self._name, "plaintext", mount_point=self._mount)["data"]
             encrypted = data["ciphertext"]

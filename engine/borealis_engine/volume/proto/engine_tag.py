@@ -23,11 +23,11 @@ class Tagged(Protocol):
 
     @property
     def engine(self) -> str:
-        """The SQL engine that wrote it, as in `spec.engine`."""
+        """The SQL engine that wrote the page image or backup, as in `spec.engine`."""
 
     @property
     def major(self) -> str:
-        """The major version that can read it, as in `spec.engineVersion`."""
+        """The major version that can read the page image or backup, as in `spec.engineVersion`."""
 
 
 def describe_engine(engine: str, major: str) -> str:
@@ -59,7 +59,11 @@ def render_stored(value: Any, keys: Mapping[str, str] = KEYS) -> dict[str, Any]:
 
 
 def parse_stored(kind: type[T], raw: Mapping[str, Any], keys: Mapping[str, str] = KEYS) -> T:
-    """Parse the output of `render_stored`. The errors are those of `contract.formats.parse_value`."""
+    """Parse a stored JSON object, as written by `render_stored`, into the dataclass `kind`.
+
+    `keys` maps field names to the JSON keys under which they are stored. Raise FormatTooNew for an unknown required
+    field, and TypeError or ValueError if the object is malformed.
+    """
     if not isinstance(raw, Mapping):
         raise TypeError(f"an object is expected, not {type(raw).__name__}")
     names = {key: name for name, key in keys.items()}

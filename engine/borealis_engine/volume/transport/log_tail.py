@@ -15,7 +15,10 @@ from borealis_engine.volume.transport.wire import Wire, identity
 
 
 class LogTail:
-    """The native buffer of one node's newest log. All methods but `follow` are called under the node's lock."""
+    """The C library's buffer of a storage node's newest log, from which it streams log to subscribers.
+
+    All methods except `follow` must be called under the node's lock.
+    """
 
     def __init__(self, library: ctypes.CDLL, node: Node) -> None:
         self._library = library
@@ -32,9 +35,10 @@ class LogTail:
             self._library.tail_free(pointer)
 
     def publish(self) -> None:
-        """Publish the readable LSN to the native log streams.
+        """Tell the C library up to which LSN it may send log to subscribers.
 
-        They return to Python if the history, the generation or the node's service state has changed.
+        The library hands their streams back to Python if the epoch history or the membership generation has changed, or
+        if the node has gone out of service.
         """
         node = self._node
         if not self.feeds:
@@ -56,7 +60,8 @@ class LogTail:
         """Register a reader's log stream, so that the C library can continue it from the LSN `sent`.
 
         The reader must already have received the current epoch history and the durable LSN `durable`. The library
-        buffers log only while at least one stream is registered.
+        buffers log only while at least one stream is registered. The stream sleeps for `pause` seconds whenever it has
+        caught up.
         """
         generation = self._node.config.generation
         member = identity(self._node.member)

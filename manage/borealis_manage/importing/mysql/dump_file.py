@@ -71,7 +71,11 @@ class DumpFile:
 
 
 def load(file: DumpFile, server: MysqlServer, target: ImportSession, leave_out: list[str], show: Progress) -> None:
-    """Load a dump file from its beginning, and mark the import as done. `target` must hold the import's lock."""
+    """Load a dump file into `server` from its beginning, and mark the import as done.
+
+    The session `target` must hold the lock that excludes concurrent runs of the import. `leave_out` names the objects
+    to skip.
+    """
     record = ImportRecord(target, file.scope)
     found = record.read()
     owned = found[1].databases if found else []

@@ -73,7 +73,12 @@ def parse_entries(listing: str) -> list[ArchiveEntry]:
 def plan_stages(
     entries: Sequence[ArchiveEntry], *, late_constraints: Collection[int], leave_out: Sequence[str], replicating: bool
 ) -> dict[Stage, list[ArchiveEntry]]:
-    """Group the entries by stage, in archive order. Raise CommandError if `leave_out` would omit a table."""
+    """Group the entries of a pg_dump archive by the import stage that restores them, in archive order.
+
+    The constraints whose OIDs are in `late_constraints` are deferred until the rows are copied. So are indexes, unless
+    the import uses logical replication (`replicating`). `leave_out` names the objects to skip. Raise CommandError if
+    that would omit a table.
+    """
     for title in leave_out:
         if not any(f"{entry.title} ".startswith(f"{title} ") for entry in entries):
             raise NotFound(

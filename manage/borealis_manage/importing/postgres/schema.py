@@ -46,7 +46,10 @@ def dump_source(job: Import, plan: ImportPlan, *options: str) -> Iterator[Archiv
 def find_stages(
     source: Session, archive: Archive, replicated: list[str], leave_out: list[str]
 ) -> dict[Stage, list[ArchiveEntry]]:
-    """Group the archive's entries by the import stage in which they are restored."""
+    """Group the archive's entries by the import stage in which they are restored.
+
+    `replicated` names the tables that logical replication copies, and `leave_out` the objects to skip.
+    """
     late = constraints.find_late(source)
     return plan_stages(archive.entries(), late_constraints=late, leave_out=leave_out, replicating=bool(replicated))
 
@@ -86,7 +89,8 @@ def require_same(
     """Raise CommandError if the schema, privileges or roles have changed on the source or the target.
 
     Logical replication does not carry such changes. With `accepting`, or if an earlier release began the import, only a
-    change of the source's schema is an error.
+    change of the source's schema is an error. With `complete`, the objects that are created after the rows are copied
+    must exist on the target too.
     """
     found = _find_differences(job, source, target, plan, complete=complete)
     if not accepting and (changed := _describe_new(found, plan)):
@@ -100,7 +104,11 @@ def require_same(
 def _find_differences(
     job: Import, source: Session, target: Session, plan: ImportPlan, *, complete: bool
 ) -> list[catalog.Mismatch]:
-    """Return all catalog differences. Raise CommandError if the source's schema changed since the import began."""
+    """Return the differences between the catalogs of the source and the target.
+
+    With `complete`, the objects that are created after the rows are copied must exist on the target too. Raise
+    CommandError if the source's schema has changed since the import began.
+    """
     names = {*plan.roles, *roles.read_roles(source)}
     old, new = (
         catalog.read_facts(session, roles=names, master=target.info.user, maintain=major_of(source) >= 17)

@@ -2,8 +2,9 @@
 
 The operator repeats the request to the current writer until it reports success or failure. The volume records each
 backtrack, so a repeated request has no effect (decision 044). If there is no writer because replay has stopped or
-promotions fail, one of the stuck instances is asked instead. A point in another major version is handled by an
-upgrader, and the first writer of that version reports completion.
+promotions fail, one of the instances that have failed in this way is asked instead. If the database had another major
+version at the target point, an upgrader pod performs the backtrack, and the first writer of that version reports
+completion.
 """
 
 from collections.abc import Iterator

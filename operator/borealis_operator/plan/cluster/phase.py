@@ -31,6 +31,9 @@ def decide_phase(
     `before` is the stored phase, and `epoch` is the last known writer's epoch, or 0 if there never was a writer. During
     an outage or a start, a writer whose pod is terminating does not make the cluster available, since it is about to
     stop.
+
+    `database_set` means that the writer has applied the desired roles, databases and extensions, which a new cluster
+    needs to become available. `outage` is the phase to report if the cluster has lost its writer.
     """
     status = writer.instance_status if writer else None
     leaving = writer is not None and writer.terminating and before in (*OUTAGE_PHASES, *STOP_PHASES)

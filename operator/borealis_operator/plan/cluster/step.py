@@ -19,7 +19,11 @@ from borealis_operator.plan.storage.assessment import StorageAssessment
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Pass:
-    """The input of every step in a reconcile pass: the assessment and the mode."""
+    """The input of every step in a reconcile pass.
+
+    `assessment` is the operator's evaluation of the cluster's storage, instances and client access. `mode` is the
+    cluster's lasting state, such as serving or paused, which selects the steps that run.
+    """
 
     assessment: Assessment
     mode: Steady

@@ -147,7 +147,11 @@ def _find_since(facts: Facts, kind: str, status: str = "") -> float:
 
 
 def backup_conditions(facts: Facts, reached: BackupStatus | None, pages: KeptPages) -> Iterator[Condition]:
-    """Yield the BackupReady condition, if a backup is configured: whether commits reach it promptly."""
+    """Yield the BackupReady condition, which says whether commits are copied to the backup promptly.
+
+    Yield nothing if no backup is configured. `reached` is the backup's last known status, and `pages` describes the
+    page images and log on the storage nodes.
+    """
     asked = facts.cluster.spec.backup
     if asked is None or reached is None:
         return

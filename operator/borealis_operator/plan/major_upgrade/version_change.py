@@ -45,7 +45,10 @@ def _read_major(facts: Facts, pod: Pod) -> str:
 
 
 def _find_changed_version(facts: Facts) -> DataVersion | None:
-    """Return the newest data version that a pod reports, if it is a change that the status does not record yet."""
+    """Return the major version of the volume's data, if it has changed and the status does not record that yet.
+
+    Of the versions that the pods report, the one with the highest epoch counts.
+    """
     status = facts.cluster.status
     running = facts.cluster.spec.engine_version
     reports = [(it, pod) for pod in facts.pods if pod.instance_status and (it := pod.instance_status.data_version)]

@@ -1,8 +1,9 @@
 """Detect the pending work for which a paused serverless cluster must resume.
 
-Most steps of `plan.cluster.steps` show their pending work by planning actions. Some steps cannot plan while there is
-no writer. Each such step has a function here, which yields messages for condition `Paused`. The functions read no
-condition and need no writer, so the same work keeps a cluster active and resumes a paused one.
+Most steps of `plan.cluster.steps` show their pending work by planning actions. Some steps cannot plan while there is no
+writer. Each such step has a function here, which yields messages for condition `Paused`. The functions depend neither
+on status conditions nor on a writer, so they give the same result for an active and a paused cluster. Work that
+prevents a pause therefore also ends one.
 """
 
 from collections.abc import Iterator

@@ -161,7 +161,10 @@ def _render_stored(facts: Facts, snapshot: Snapshot, asked: Backup, reached: Bac
 
 
 def _explain(facts: Facts, snapshot: Snapshot, asked: Backup, reached: BackupStatus) -> Condition:
-    """Return why a Snapshot is not in the backup."""
+    """Return the condition Stored=False, with the reason why a Snapshot is not in the backup.
+
+    `asked` is the backup that the spec configures, and `reached` is that backup's last known status.
+    """
     if not _is_from_before_rebuild(facts, snapshot):
         if timestamp(snapshot.status.get("time")) < int(reached.earliest):
             message = f"it is older than what {asked.url} has, so the volume alone keeps it; take another Snapshot"
@@ -186,7 +189,7 @@ def _render(facts: Facts, snapshot: Snapshot, stored: Condition, *fresh: Conditi
 
 
 def _render_conditions(snapshot: Snapshot, restorable: Condition, *fresh: Condition, now: float) -> SnapshotStatus:
-    """Return a status with these conditions in place of the old ones of their types."""
+    """Return a Snapshot status in which `restorable` and `fresh` replace the stored conditions of the same types."""
     before = snapshot.status.get("conditions") or ()
     stamped = stamp_conditions((restorable, *fresh), before, generation=snapshot.generation, now=rfc3339(now))
     conditions = {each["type"]: each for each in (*before, *stamped)}

@@ -69,7 +69,11 @@ def make_config(
     members: int = MEMBERS,
     instance_hosts: Sequence[Node] = (),
 ) -> VolumeConfig:
-    """Return a new volume's initial configuration, with new member IDs spread over three zones."""
+    """Return a new volume's initial configuration, with new member IDs spread over three zones.
+
+    `entropy` is the random seed of the IDs. `weight` is each member's relative share of the blobs in its zone. A volume
+    with a single member prefers a zone with one of `instance_hosts`, the Kubernetes nodes that can run instances.
+    """
     zones = choose_volume_zones(nodes, named_zones)
     if members == 1 and not is_stand_in(zones[0]):
         # The instances run in the same zone. It is chosen at random, to spread out development clusters.

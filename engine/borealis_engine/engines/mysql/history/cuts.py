@@ -82,7 +82,8 @@ def read_cuts(data: Path, *, start: Lsn, end: Lsn) -> tuple[list[Cut], bytes]:
 def write_cuts(data: Path, cuts: Sequence[Cut], description: bytes) -> None:
     """Write the binlog file boundaries into the data directory, so that the next page image includes them.
 
-    Nothing is stored for fewer than two boundaries, since they delimit no file.
+    `description` is the format description event for the headers of the binlog files. Nothing is stored for fewer than
+    two boundaries, since they delimit no file.
     """
     if len(cuts) > 1:
         (data / FILE).write_text(json.dumps({"cuts": cuts, "description": description.hex()}))

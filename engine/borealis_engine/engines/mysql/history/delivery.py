@@ -19,7 +19,10 @@ CHUNK: Final = 64 << 10
 
 @asynccontextmanager
 async def deliver_files(socket: Path, build: Callable[[int], AsyncGenerator[bytes, None]]) -> AsyncIterator[None]:
-    """Serve requests for binlog files on `socket` while the context is active. `build` is `BinlogFiles.build`."""
+    """Serve mysqld's requests for past binlog files on `socket` while the context is active.
+
+    `build` takes the number of a binlog file, and yields the file's content.
+    """
     running = set[asyncio.Task[None]]()
 
     async def deliver(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -42,7 +42,11 @@ def hide_literals(statement: bytes) -> str:
 
 
 def _classify(token: Token) -> Lexeme:
-    """Classify a token for masking. In GBK, Big5 and SJIS, a backslash or backtick may be a character's second byte."""
+    """Classify an SQL token, so that the statement's literals can be masked.
+
+    Return DOUBT if the server may end the token elsewhere. For example, in GBK, Big5 and SJIS, a backslash or backtick
+    may be the second byte of a character.
+    """
     text = token.text
     if text.startswith("/*!") and int(text[3:] or 0) > RUN_BY_ALL:
         return Lexeme.DOUBT

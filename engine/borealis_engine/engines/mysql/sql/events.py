@@ -93,7 +93,9 @@ class _Keeper:
 def _plan_changes(events: Sequence[Row], enabled_rows: Sequence[Row], was_dormant: set[Name] | None) -> _Plan:
     """Decide which scheduled events to enable or disable, and how to update Borealis's table of enabled events.
 
-    There may be very many events, so the caller runs this in a thread.
+    `events` are the server's events, and `enabled_rows` the rows of that table. `was_dormant` names the events whose
+    state was still to be restored at the last poll, and is None for the first poll after a promotion. There may be very
+    many events, so the caller runs this in a thread.
     """
     there = {(database, name): Event(*rest) for database, name, *rest in events}
     noted = {(database, name) for database, name in enabled_rows}

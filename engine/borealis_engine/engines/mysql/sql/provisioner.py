@@ -42,6 +42,7 @@ class MysqlProvisioner:
         """Create the provisioner for the writer behind `sessions`.
 
         `count_statements` returns a number that grows with each DDL statement, which shows when to recheck the schema.
+        With `write_protected`, the master user gets no stored procedure that drops tables.
         """
         self._sessions = sessions
         self._count_statements = count_statements
@@ -88,7 +89,10 @@ class MysqlProvisioner:
             )
 
     async def keep_declared(self, spec: DatabaseSpec) -> Mapping[str, str]:
-        """Apply the declared databases and roles. No declaration can grant a privilege that the master user lacks."""
+        """Bring the server's databases and users in line with the cluster's Database and DatabaseRole objects.
+
+        No such object can grant a privilege that the master user lacks.
+        """
         return await apply_declared(MysqlCatalog(self._sessions), spec)
 
     async def ensure_extensions(self, spec: DatabaseSpec) -> Mapping[str, str]:

@@ -49,7 +49,7 @@ _LONG_STATEMENTS: Final = """
 
 
 async def list_holders(sessions: Sessions) -> list[Culprit]:
-    """Return the oldest transactions of clients, and the prepared ones."""
+    """Return the transactions that hold back InnoDB purge: the oldest open ones, and prepared XA transactions."""
     oldest = await _read_sessions(sessions, _OLDEST)
     return [*oldest, *await _list_prepared(sessions)]
 
@@ -94,7 +94,11 @@ async def find_largest_group(sessions: Sessions) -> ClientGroup | None:
 
 
 async def find_temp_user(sessions: Sessions, used: int) -> Culprit | None:
-    """Return the session that uses most of the `used` temporary space. For sort files, this is only a guess."""
+    """Return the session that is responsible for most of the `used` bytes of temporary disk space, or None.
+
+    If no session's temporary tablespace accounts for half of them, as with sort files, the result is a guess: a session
+    with a long-running statement.
+    """
     for number, size in await sessions.rows(_LARGEST_TABLESPACE):
         if 2 * size >= used:
             return await _find_session(sessions, number)

@@ -22,7 +22,10 @@ _NEAR: Final = re.compile(r'(?s) at or near ".*')
 
 
 def hide_in_statement(statement: str, depth: int = 0) -> str:
-    """Return a statement without passwords: also those in connection strings, and in statements that it quotes."""
+    """Mask the passwords in a statement, including those in connection strings and in SQL inside string literals.
+
+    `depth` is the number of string literals in which `statement` is itself nested, and limits the recursion.
+    """
     if not may_have_password(statement):
         return statement
     parts = list[str]()

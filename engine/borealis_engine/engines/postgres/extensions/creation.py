@@ -4,7 +4,7 @@ The databases belong to users and this session is the superuser's, so three rule
 - An extension that needs no superuser is created as the master user, who then owns it and may drop it.
 - Settings that a database's owner has made for its sessions (`ALTER DATABASE ... SET role`) are reset first.
 - No name is looked up in a schema that users can write to: `search_path` is pg_catalog until the extension's script
-  sets its own, and `planted` guards that.
+  sets its own, and the module `planted` keeps that script from calling functions or operators that a user has created.
 """
 
 import asyncio

@@ -56,7 +56,8 @@ class Sink(Protocol):
 class LogWriter(asyncio.Protocol):
     """A replication connection to the promoted PostgreSQL. `ended` completes with ServerDied when the connection ends.
 
-    Positions obey `_durable <= _offered`; PostgreSQL has sent the log up to `_offered + len(_waiting)`.
+    `_offered` is the LSN up to which WAL was appended to the volume, and is never below the durable LSN. `_waiting`
+    buffers the WAL after it, so PostgreSQL has sent the log up to `_offered + len(_waiting)`.
     """
 
     source = "source_postgres"
@@ -126,7 +127,7 @@ class LogWriter(asyncio.Protocol):
             self._tick()
 
     def release(self) -> None:
-        """Request WAL from PostgreSQL."""
+        """Start streaming WAL from PostgreSQL, if the log writer was created with `held` to postpone that."""
         self._receiver.release()
         self._flush()
 

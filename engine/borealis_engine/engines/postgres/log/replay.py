@@ -31,7 +31,8 @@ async def observe_replay(
     """Yield the current replay progress on each iteration.
 
     With `measure`, also report the CPU time and I/O that replay has used. In that mode, a writer's request for a page
-    image is reported as additional replay time, which causes the materializer to make an image.
+    image is reported as additional replay time. The materializer makes an image when enough replay time has
+    accumulated, and so fulfills the request.
 
     A recovery conflict may terminate any session of a standby, so a lost session is reopened.
     """

@@ -78,10 +78,11 @@ class Segments:
         return bytes(content)
 
     async def _link_present(self, start: Lsn) -> None:
-        """Patch the segment in pg_wal that holds a major upgrade's checkpoint, so that logical decoding can enter it.
+        """Patch the WAL segment at `start`, which has a major upgrade's checkpoint, for logical decoding.
 
-        `link_landing` makes the change, in each timeline's copy of the segment. The checkpoint's WAL page is filled up
-        first, because PostgreSQL rewrites a partly filled page from its buffers, which would undo the patch.
+        Decoding requires a valid xl_prev in the checkpoint record. `link_landing` adds it, in each timeline's copy of
+        the segment in pg_wal. The checkpoint's WAL page is filled up first, because PostgreSQL rewrites a partly filled
+        page from its buffers, which would undo the patch.
         """
         with sql_errors():
             async with session(self._sql_address) as connection:

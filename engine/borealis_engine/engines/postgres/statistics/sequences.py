@@ -40,7 +40,10 @@ _BATCH: Final = f"""
 
 
 async def read_sequences(sql_address: SqlAddress, database: str, first: str, count: int) -> SequenceBatch:
-    """Read up to `count` sequences in the order of their OIDs. Leave out those that cycle, are unused or locked."""
+    """Return how much of their range up to `count` sequences have used, in OID order from the OID `first` on.
+
+    An empty `first` starts at the lowest OID. Sequences that cycle, are unused or are locked are omitted.
+    """
     given = {"first": first or "0", "count": count}
     async with session(sql_address, database) as connection:
         await connection.execute(f"{OWN_AGAIN}; {_BRIEFLY}".encode())

@@ -58,7 +58,10 @@ SESSIONS: Final = 100  # PostgreSQL's default of max_connections, by which it si
 
 
 class PostgresUpgrade:
-    """An upgrade between two installations. The constructor runs their programs, and blocks."""
+    """A major upgrade from one PostgreSQL installation to another.
+
+    The constructor blocks, because it runs the binaries of both versions, for example to validate the parameters.
+    """
 
     def __init__(self, old: Binaries, new: Binaries, setup: InstanceSetup, task: UpgraderTask) -> None:
         self.source = PostgresEngine(old)

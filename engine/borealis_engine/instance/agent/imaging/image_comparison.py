@@ -26,7 +26,7 @@ class PieceReader(Protocol):
     """Reads pieces of the volume's blobs. `client.images` has the implementation."""
 
     async def read(self, piece: Piece) -> bytes:
-        """Return the bytes of a piece."""
+        """Return the content of `piece`, a byte range of a blob."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,7 +62,10 @@ class ImageComparison:
         return time.monotonic() - self._compared_at >= 2 * self._policy.every
 
     async def find_differences(self, captured: Captured, *, whole: bool = False) -> tuple[str, ...]:
-        """Compare the next part of the files, or all of them. Return a line for each file that differs."""
+        """Compare the new page image `captured` with the data directory. Return a message for each file that differs.
+
+        Unless `whole` is set, each call compares only a share of the extents, and successive calls rotate through them.
+        """
         manifest = parse_manifest(captured.manifest)
         parts = 1 if whole else max(1, -(-manifest.point.size // self._policy.size))
         part = self._part % parts

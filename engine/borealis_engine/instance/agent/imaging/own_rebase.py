@@ -2,7 +2,7 @@
 
 Changed pages can then be evicted, because they can be fetched again from the new image.
 
-Invariant: tracking of later writes (the fence) begins while the server is still paused for the capture. So every page
+Invariant: the cache starts to track page writes while the server is still paused for making the image. So every page
 that has not been written since is identical in the image.
 """
 
@@ -31,7 +31,7 @@ class OwnRebase:
         """Prepare to switch the materializer's disk `cache` to newly published page images.
 
         `choice` keeps the image in use from being garbage-collected. `copies_on_write` returns whether the volume is a
-        copy-on-write one.
+        clone or restore that keeps reading its origin's blobs instead of copying them.
         """
         self._cache = cache
         self._images = images
@@ -52,7 +52,7 @@ class OwnRebase:
         return log_rests or usage.spilled > usage.size
 
     async def begin_fence(self) -> Fence | None:
-        """Start tracking page writes after a capture, so that the disk cache can later switch to the new page image.
+        """Start tracking the pages that change after a page image was made, so that the disk cache can switch to it.
 
         Return None if the cache has no need to switch.
         """

@@ -1,6 +1,7 @@
-"""Detects replay that makes no progress although there is log to replay, also if no more log comes. Pure.
+"""Detects that replay makes no progress although log is waiting, even if the writer is idle. Does no I/O.
 
-`stall` decides whether a reader keeps its clients. This module reports sooner, and changes no readiness.
+The result appears only in the instance's status, and does not affect readiness. The module `stall` decides, after a
+longer time, whether a stalled reader may continue to serve clients.
 """
 
 from typing import Final
@@ -22,7 +23,7 @@ class Standstill:
         self._still = 0.0  # seconds without progress
 
     def observe(self, seen: ReplayState) -> None:
-        """Set `reason` if replay has made no progress for a while, and clear it otherwise.
+        """Record a replay sample. Set the message in `self.reason` if replay has stalled, and clear it otherwise.
 
         Replaying a long statement, or waiting for a client's lock, does not count as a lack of progress.
         """

@@ -1,4 +1,4 @@
-"""Keeps a bounded number of the transactions that a query asks for. Pure."""
+"""Collects a limited number of the transactions that match a search of the transaction log. Does no I/O."""
 
 import heapq
 from collections import defaultdict
@@ -20,10 +20,10 @@ _Ranked: TypeAlias = tuple[int, int, FoundTransaction]  # rows and position
 
 
 class TransactionSelection:
-    """Collects the results of a search, up to a limit.
+    """Collects the transactions that a search of the transaction log finds, up to a limit.
 
-    Above the limit, it drops the smallest transaction of the most frequent kind of change, so that routine jobs do not
-    crowd out a one-off mistake.
+    Transactions that make the same kinds of change to the same tables form a group. Above the limit, the largest group
+    loses its transaction with the fewest changed rows, so that routine jobs do not crowd out a one-off mistake.
     """
 
     def __init__(self, query: TransactionQuery) -> None:
@@ -35,12 +35,12 @@ class TransactionSelection:
 
     @property
     def transactions(self) -> tuple[FoundTransaction, ...]:
-        """The kept transactions, oldest first."""
+        """The matching transactions that fit within the search's limit, oldest first."""
         kept = (found for group in self._groups.values() for _, _, found in group)
         return tuple(sorted(kept, key=lambda found: (found.committed_at, found.position)))
 
     def add_transaction(self, found: FoundTransaction) -> None:
-        """Keep a transaction with the changes that the query asks for, if it has any."""
+        """Add a transaction to the results, with only its changes that match the search. Skip it if none matches."""
         changes = sorted(filter(self._query.selects, found.changes), key=_by_severity)
         if not changes:
             return

@@ -1,4 +1,7 @@
-"""Chooses the stretches of log that a search reads. Each begins at a page image, and ends at a backtrack or a gap."""
+"""Chooses the ranges of the transaction log that `borealis history` scans for transactions.
+
+Each range begins at a page image, and does not extend across a backtrack or a gap in the retained log.
+"""
 
 import re
 from collections import defaultdict
@@ -30,7 +33,7 @@ class SearchStart:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LogStretch:
-    """A contiguous range of log, which one scan can read."""
+    """A contiguous range of the transaction log, which a search for transactions can read in a single scan."""
 
     starts: Sequence[SearchStart]  # the oldest first. A scan begins at the last one, unless a transaction began earlier
     end: Lsn

@@ -1,9 +1,12 @@
 """Pauses an idle instance when the operator asks, and resumes it at the first connection (decision 117).
 
-    ACTIVE -> PREPARING -> PAUSED -> DEEP          a connection or an order:  PAUSED, DEEP -> RESUMING -> ACTIVE
+    ACTIVE -> PREPARING -> PAUSED -> DEEP          a connection or the operator:  PAUSED, DEEP -> RESUMING -> ACTIVE
 
-Invariants: connections are held only from a moment at which the instance has none. An instance that paused as the
-writer hands them over only once it is the writer again, and a reader only once it can have every commit.
+In PAUSED, a standby server is ready to be promoted. In DEEP, no server runs.
+
+Invariants: the agent starts to make new connections wait only at a moment when no connection is open. An instance that
+paused as the writer passes the waiting connections to its server only once it is the writer again. A reader does so
+only once it is ready and has moved past the paused writer's epoch, so that it lacks no commit.
 """
 
 import asyncio
@@ -42,7 +45,7 @@ class Pausable(Protocol):
 
     @property
     def attachment(self) -> Attachment:
-        """The instance's replica and role state."""
+        """The object that holds the instance's current database server, and its role and readiness."""
 
     @property
     def writing(self) -> Writing | None:
@@ -53,7 +56,10 @@ class Pausable(Protocol):
         """The status that the instance reports to the operator."""
 
     def want_promotion(self, succeeds: Epoch = ...) -> bool:
-        """Request promotion to writer."""
+        """Request promotion to writer. Return False if the instance is stopping, or must not write.
+
+        `succeeds` is the epoch of the resigning writer that this instance replaces: after a pause, its own last epoch.
+        """
 
 
 class AutoPause:
@@ -69,7 +75,11 @@ class AutoPause:
         *,
         client_speaks_first: bool,
     ) -> None:
-        """Set up automatic pausing for `instance`, whose clients connect to `addresses`."""
+        """Set up automatic pausing for `instance`, whose clients connect to `addresses`.
+
+        `bounds` are the instance's minimum and maximum serverless capacity. `client_speaks_first` means that the client
+        sends the first message of the wire protocol, so a connection that closes without data was only a probe.
+        """
         self.state = PauseState.ACTIVE
         self.listener = ClientPort(setup, addresses, self._note_arrival, client_speaks_first=client_speaks_first)
         self.active = asyncio.Event()  # set unless connections are held
@@ -110,7 +120,10 @@ class AutoPause:
             await stop_tasks(listening, measuring, *filter(None, [self._task]))
 
     async def serve(self, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        """Wait until a server is needed, then run `work`. Raise LeadershipEnded if a pause interrupts it."""
+        """Run `work`, which runs the database server, as soon as the pause state calls for a server.
+
+        Raise LeadershipEnded if a pause interrupts `work`.
+        """
         self._interrupt.clear()
         await self._needed.wait()
         working = asyncio.create_task(work(), name="the agent")
@@ -216,7 +229,10 @@ class AutoPause:
         self._finish(serves=True)
 
     async def _await_service(self) -> None:
-        """Wait until the server can serve the held clients. An instance that paused as writer requests promotion."""
+        """Wait until the server can serve the clients that connected during the pause.
+
+        An instance that was the writer before the pause requests its own promotion meanwhile.
+        """
         instance = self._instance
         attachment = self._instance.attachment
         asked_at = -RETRY_S
@@ -249,7 +265,10 @@ class AutoPause:
         self._enter(PauseState.ACTIVE)
 
     async def _measure(self) -> None:
-        """Sample CPU and memory use for the capacity. Without sessions, assume no load and skip reading /proc."""
+        """Periodically sample the server's CPU and memory use, to compute the serverless capacity that it needs.
+
+        Without sessions, assume no load and skip reading /proc.
+        """
         last: tuple[float, Usage] | None = None
         while self._capacity.wanted and await self.active.wait():
             await sleep_on_grid(SAMPLE_S)

@@ -1,6 +1,9 @@
-"""The planned end of a leadership: hold new connections, close the sessions, stop, and relay to the successor.
+"""The old writer's side of a switchover.
 
-Invariants: each step has a deadline, and none that fails keeps the writer from stopping. A connection is relayed only
+The agent makes new connections wait, closes the open sessions, stops the server, and forwards the waiting connections
+to the new writer.
+
+Invariants: each step has a deadline, and none that fails keeps the writer from stopping. A connection is forwarded only
 to the writer of a later epoch.
 """
 
@@ -34,7 +37,10 @@ HOLD_S: Final = 20.0  # for the successor to become the writer
 
 
 class Resignation:
-    """Carries out the writer's side of a switchover. `finish` resets everything but the relayed sessions."""
+    """Carries out the old writer's side of a switchover.
+
+    After `finish`, the object can be used again. Sessions that it forwards to the new writer stay open.
+    """
 
     def __init__(self, setup: InstanceSetup, tls: Tls, on_change: Callable[[], None]) -> None:
         self._setup = setup
@@ -48,20 +54,22 @@ class Resignation:
 
     @property
     def is_under_way(self) -> bool:
-        """Whether the present writer is about to stop."""
+        """Whether this writer has begun to close its sessions in order to stop."""
         return self._stopping is not None
 
     @property
     def holds_clients(self) -> bool:
-        """Whether new connections wait for a successor, or are relayed to it."""
+        """Whether new client connections are waiting for the next writer, or are being forwarded to it."""
         return self._port is not None and self._relaying is not None
 
     def begin(
         self, writing: Writing, table: SharedClosing | None, *, successor: str = "", is_serverless: bool
     ) -> asyncio.Task[None]:
-        """Start draining the writer, and return that task. Given a `successor` address, resign when it is done.
+        """Start closing the writer's client sessions, and return the task that does so.
 
-        A second call may name the successor that the first one did not know.
+        `successor` is the address of the next writer. If it is given, in this call or a later one, this writer resigns
+        when the task is done. `table` is the shared memory through which the server is asked to close sessions.
+        `is_serverless` means that the agent, and not the server, owns the listening socket.
         """
         if self._stopping is None:
             self._hold_port(is_serverless=is_serverless)
@@ -92,7 +100,7 @@ class Resignation:
             self._steps.clear()
 
     async def await_relays(self) -> None:
-        """Wait until no session passes through this process."""
+        """Wait until all client sessions that this agent forwards to the new writer have ended."""
         await asyncio.gather(*self._last_relays)
 
     def _hold_port(self, *, is_serverless: bool) -> None:

@@ -46,7 +46,7 @@ class Origin(Protocol):
     kms_key: KmsKey | None  # unwraps its key ring; None if it has the KMS key of the new volume, or none
 
     async def find_key_ring(self) -> WrappedRing | None:
-        """Return the wrapped key ring; None if the origin is not encrypted."""
+        """Return the origin's data keys, encrypted under its KMS key; None if the origin is not encrypted."""
 
     async def find_log(self) -> LogUntil:
         """Return the log up to the recovery target. If the target is a time, the log may extend beyond it."""
@@ -61,7 +61,7 @@ class Origin(Protocol):
         """
 
     async def aclose(self) -> None:
-        """Release the image and close all connections."""
+        """Allow the page image that `choose_image` returned to be deleted, and close all connections."""
 
 
 # Opens an origin for one attempt at a restoration. It gets the members of the new volume, and the instance's zone.
@@ -76,15 +76,18 @@ def open_source(point: Point, members: Members, zone: str, *, kms_key: KmsKey | 
 
 
 class _QuorumImageClient(ImageClient):
-    """An image client that waits for a read quorum. With fewer replies, a busy volume could seem to have no image.
+    """A client that waits for a read quorum of storage nodes when it lists page images.
 
-    The recovery would then fail, or replay all log since the initial image and share no page.
+    With fewer replies, a busy volume could seem to have no image. A point-in-time recovery would then fail, or replay
+    all log since the initial image and reuse none of the source's stored pages.
     """
 
     async def list_images(self, *, using: str = "", reading: str = "", enough: int = ALL) -> dict[MemberId, ImageList]:
         """Return each storage node's list of page images, retrying until a read quorum has answered.
 
-        Raise ImageNotMade if that takes too long. If `enough` is ALL, ask only once, and accept any number of answers.
+        Raise ImageNotMade if that takes too long. Each attempt waits for `enough` answers. As an exception, with ALL
+        there is only one attempt, and no quorum is required. The nodes temporarily pin the images `using`, from which
+        the caller replays log, and `reading`, from which it only reads pages.
         """
         until = time.monotonic() + ANSWER_S
         lists = dict[MemberId, ImageList]()
@@ -172,7 +175,10 @@ class VolumeOrigin:
         return image
 
     async def await_loan(self, borrower: Members, image: str) -> None:
-        """Wait until the operator has pinned the page image on the source's storage nodes."""
+        """Wait until the operator has pinned the page image on the source's storage nodes.
+
+        The new volume, `borrower`, references the blobs of that image instead of copying them.
+        """
         await await_loan(borrower, image, self._images.connections)
 
     async def aclose(self) -> None:

@@ -1,8 +1,9 @@
 """Point-in-time recovery: restores the database to a point of a log, and makes a self-contained page image of it.
 
-A separate server replays from the newest image before the point, and is then promoted and shut down. Where the origin's
-blobs stay readable, it fetches only the pages that replay touches, and the new image names the old blobs for the rest.
-So the time depends on the log since that image, and not on the size of the database.
+A separate server replays from the newest image before the point, and is then promoted and shut down. If the new image
+may share blobs with the source volume or backup, the server fetches only the pages that replay touches, and the new
+image references the old blobs for the rest. So the time depends on the log since that image, and not on the size of the
+database.
 """
 
 import asyncio
@@ -93,9 +94,10 @@ class Restored:
         on_full: Callable[[], None] = lambda: None,
         timeout_s: float | None = None,
     ) -> tuple[Captured, bytes]:
-        """Capture a page image whose log begins at `start` in `epoch`, and return it with that log.
+        """Make a page image of the recovered data directory, with its log position moved to `start` in `epoch`.
 
-        Repeated calls are cheap. For `on_full` and `timeout_s`, see `BlobStream.send`.
+        Return the image, and the log that begins at `start`. Repeated calls are cheap. `on_full` is called whenever a
+        storage node has no space for a blob, and `timeout_s` limits the upload of each blob.
         """
         note_progress("making and uploading the page image")
         timeline = epoch or Epoch(1)  # an image of no epoch lies in no history
@@ -165,10 +167,14 @@ async def restore_point(
     check: bool = False,
     leniency: Leniency = Leniency.NONE,
 ) -> AsyncIterator[Restored]:
-    """Recover to the origin's point, and provide the shut down data directory for the duration of the block.
+    """Run a point-in-time recovery from `origin`, shut the server down, and yield its data directory.
 
-    Raise one of FAILURES if the point cannot be reached. With `check`, all tables and indexes are verified first.
-    For `stream`, see `Restored`; for the other arguments, see `recover_point`.
+    Raise one of FAILURES if the recovery target cannot be reached. With `check`, all tables and indexes are verified
+    before the shutdown. `tell` reports the current step. `leniency` says how to handle a MySQL transaction that cannot
+    be applied.
+
+    A page image of the result is encrypted with `keys` and uploaded through `stream`. Without a stream, its blobs are
+    discarded.
     """
     async with recover_point(origin, engine, setup, keys=keys, tell=tell, leniency=leniency) as recovered:
         replica = recovered.replica
@@ -187,10 +193,11 @@ async def recover_point(
     tell: Tell,
     leniency: Leniency = Leniency.NONE,
 ) -> AsyncIterator[Recovered]:
-    """Recover a server to the origin's point, and run it during the block. Raise one of FAILURES if that fails.
+    """Run a point-in-time recovery from `origin` in a separate server, and yield that server while it runs.
 
-    `tell` reports the current step. The instance's own server may run meanwhile. `keys` are the data keys of the volume
-    that will store the new image.
+    Raise one of FAILURES if the recovery fails. `tell` reports the current step. The instance's own server may run
+    meanwhile. `keys` are the data keys of the volume that will store a page image of the result. `leniency` says how to
+    handle a MySQL transaction that cannot be applied.
     """
     image, source = await _find(origin, engine, tell)
     beside = setup.beside("source")
@@ -304,7 +311,11 @@ async def _locate(at: datetime, image: StartingImage, source: LogUntil, log_form
 async def _lay_out(
     replica: Replica, scratch: Path, keys: KeyRing | None, *, shares_blobs: bool
 ) -> tuple[Capture, Mapping[str, str]]:
-    """Create the data directory. Return its `Capture`, and the server's environment for write tracking."""
+    """Create the data directory for a recovery from the replica's starting page image.
+
+    Return the `Capture` that later makes a new image of the directory, and the server's environment variables for
+    tracking page writes. With `shares_blobs`, the new image references the starting image's blobs for unchanged pages.
+    """
     image = replica.image
     if isinstance(image, LaterImage) and not fits(image, replica.setup.data, replica.server.working_space):
         image.lazily = is_available()  # also if all its pages are to be copied

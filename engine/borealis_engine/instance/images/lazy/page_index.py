@@ -1,9 +1,10 @@
-"""Loads the locations of a page image's pages into the native library, per file section and blob (decision 142).
+"""Tells the native library where a page image stores its pages, so that it can fetch missing ones (decision 142).
 
-Invariants:
-- The library reads only the present image. It answers no request for an extent of which spilled pages are missing.
-  Pages become missing only while their extent is taken back, and `lend` checks for spilled ones.
-- Between `take_back` and `lend`, the library answers no request for an extent.
+The locations are loaded per 1 GiB section of a file, and per blob. The library reads only from the image that currently
+backs the disk cache.
+
+Invariants: the library serves no request for an extent between the calls `take_back` and `lend`, nor while any of the
+extent's missing pages is spilled. Pages become missing only between those calls, and `lend` checks for spilled ones.
 """
 
 import ctypes

@@ -42,8 +42,9 @@ class PageQuestions:
     ) -> None:
         """Create the handler of a database server's requests for missing pages.
 
-        `fetch` writes pages to the local disk, and returns whether it succeeded. `read_past_disk` returns their content
-        without caching them, or None if they should be cached. `expect` queues them for prefetching.
+        Each callback takes a file, a first page and a page count. `fetch` writes those pages to the local disk, and
+        returns whether it succeeded. `read_past_disk` returns their content without caching them, or None if they
+        should be cached. `expect` queues them for prefetching. `native`, if given, serves requests in the C library.
         """
         self._files = files
         self._native = native
@@ -54,7 +55,7 @@ class PageQuestions:
 
     @asynccontextmanager
     async def listen(self) -> AsyncIterator[None]:
-        """Accept connections during the block."""
+        """Listen for the database server's requests for missing pages while the context is active."""
         try:
             async with accept_connections(self._files.map.page_socket, self._begin, "missing pages"):
                 yield

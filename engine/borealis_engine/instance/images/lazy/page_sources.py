@@ -28,17 +28,20 @@ Contents: TypeAlias = dict[TrackedFile, Iterator[Stretch]]
 
 
 class Spilled(Protocol):
-    """The read interface of `cache.spilled_pages.SpilledPages`."""
+    """Read access to the changed pages that this instance has spilled from its disk cache to storage nodes."""
 
     def pages_of(self, extent: Extent) -> int:
-        """Return the pages of an extent that are spilled, as bits. Threads may call it."""
+        """Return a bit mask of the extent's spilled pages. Any thread may call this."""
 
     async def read(self, wanted: Wanted, exactly: Container[Extent]) -> Contents:
-        """Return the content of the `wanted` pages that are currently spilled."""
+        """Return the content of the `wanted` pages that are currently spilled.
+
+        Spilled pages that are stored next to them may be returned too, except in the extents listed in `exactly`.
+        """
 
 
 class ImagePages:
-    """A page image, with the mapping from the data directory's tracked files to its files."""
+    """Supplies missing pages from a page image, and maps each file of the disk cache to its file in that image."""
 
     def __init__(self, image: LaterImage, tree: FileTree) -> None:
         self.image = image
@@ -55,18 +58,18 @@ class ImagePages:
         self.files[path] = file
 
     def remove(self, file: TrackedFile) -> None:
-        """Undo `add`, if it was called for this file."""
+        """Remove the mapping from a file of the disk cache to its file in the page image, if there is one."""
         self.files.pop(self.paths.pop(file, ""), None)
         self.sizes.pop(file, None)
 
     @property
     def extents(self) -> Iterator[Extent]:
-        """Yield every extent of the mapped files that exists in the image."""
+        """Yield every extent of the disk cache's files that exists in the page image."""
         for file in list(self.paths):
             yield from ((file, number) for number in range(count_extents(self.size_of(file))))
 
     def size_of(self, file: TrackedFile) -> int:
-        """Return the bytes that a file has in the image."""
+        """Return the size in bytes that a file has in the page image, or 0 if the image does not supply the file."""
         return self.sizes.get(file, 0)
 
     async def find_layers(self, extents: Iterable[Extent]) -> dict[Extent, tuple[ExtentKey, LiveLayers]]:
@@ -82,7 +85,8 @@ class ImagePages:
     async def read(self, wanted: Wanted, shown: Wanted) -> Contents:
         """Read the `wanted` pages from the page image, skipping files that the disk cache no longer tracks.
 
-        Pages in `shown` are returned too if they are stored in the same chunk as a wanted page.
+        Pages are stored in small chunks, each of which is read whole. `shown` selects the other pages of those chunks
+        that are returned too.
         """
         found = await self.find_layers(wanted)
         parts = list[LayerPart[TrackedFile]]()

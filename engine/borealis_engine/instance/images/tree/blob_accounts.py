@@ -32,12 +32,13 @@ _HASH: Final = struct.Struct("<I")
 
 
 class BlobAccounts:
-    """Updates the per-blob usage counts during one edit of a file tree. The methods block."""
+    """Counts the used bytes of each blob while the next page image's file tree is built. Methods may block on I/O."""
 
     def __init__(self, last: IndexedTree, blobs: BlobWriter, inherited: Mapping[str, int]) -> None:
         """Start from the blob usage that is recorded in `last`, the previous page image's file tree.
 
-        `inherited` has the sizes of blobs that the previous image references, but that `last` does not list.
+        `inherited` has the sizes of blobs that the previous image references, but for which its file tree records no
+        usage. `blobs` writes the new image's blobs.
         """
         self._last = last
         self._nodes = last.nodes
@@ -56,7 +57,7 @@ class BlobAccounts:
             self._unlisted.add(blob)
 
     def list_sparse(self) -> dict[str, BlobUse]:
-        """Return the candidates for compaction, each with its size and the bytes that the previous tree uses."""
+        """Return the blobs that may be worth compacting, each with its size and the bytes that the last image uses."""
         uses = {blob: BlobUse(size, used + self._table_bytes[blob]) for blob, (size, used) in self._uses.items()}
         return {blob: use for blob, use in uses.items() if use.used}
 
@@ -80,7 +81,7 @@ class BlobAccounts:
             self._users[blob].add(user)
 
     def subtract(self, used: Iterable[tuple[str, int]]) -> None:
-        """Count bytes of blobs as no longer used."""
+        """Record that the new page image no longer uses some data, given as (blob name, byte count) pairs."""
         for blob, size in used:
             self._growth[blob] -= size
 
@@ -112,7 +113,10 @@ class BlobAccounts:
         return self._table_bytes + _count_bytes(written) - _count_bytes(replaced)
 
     def find_unused(self, table_bytes: Mapping[str, int]) -> set[str]:
-        """Return the blobs that the new tree does not need. Call it after the last blob is complete."""
+        """Return the blobs that the new page image no longer needs. Call this after all of its blobs are written.
+
+        `table_bytes` has, for each blob, the number of bytes that hold the new file tree's own metadata.
+        """
         self._look_up(self._table_bytes.keys() - table_bytes.keys())
         names = self._blobs.names
         return {names.get(blob, blob) for blob, use in self._uses.items() if not use.used} - table_bytes.keys()
@@ -138,7 +142,8 @@ class BlobAccounts:
     def _look_up(self, blobs: Iterable[str]) -> None:
         """Load the stored size and used bytes of these blobs.
 
-        A blob that was started while the usage tables themselves were being written has no entry, and counts as unused.
+        The numbers come from hash tables in the previous page image. A blob that was created during the writing of
+        those tables is not listed in them, and counts as unused.
         """
         unknown = [blob for blob in blobs if blob not in self._uses]
         self._uses |= dict.fromkeys(unknown, BlobUse(0, 0))

@@ -35,7 +35,11 @@ class FlatTree(FileTree):
         lists: Mapping[str, bytes],
         buckets: Sequence[Piece],
     ) -> Self:
-        """Build an in-memory file tree from its directories, files, extent lists and the locations of its buckets."""
+        """Build a page image's file tree in memory from its directories and files.
+
+        `lists` has each file's serialized list of extents. The stored tree is divided into hash buckets, and `buckets`
+        are the blob ranges that hold them.
+        """
         sizes = {path: file.size for path, file in files.items()}
         return cls(
             nodes=nodes,

@@ -139,7 +139,7 @@ class SimulatedAgent:
                 self._drain()
 
     def retain(self, plan: Retention) -> None:
-        """Send a retention plan to the members, if this instance is the leader."""
+        """Tell the members which page images and log to keep, if this instance is the leader."""
         if self.proposer is not None and self.leading:
             self._take_back()
             self.proposer.retain(plan)
@@ -321,7 +321,11 @@ class SimulatedAgent:
             self._send(member, m.PutImage(image=image, size=len(blob), offset=0, data=blob))
 
     def _work(self, life: int) -> None:
-        """Generate WAL records, and pass on as much as the log writer accepts. A chunk may end inside a record."""
+        """Generate WAL records, and pass on as much as the log writer accepts. A chunk may end inside a record.
+
+        The call repeats on a timer. `life` identifies the run of the simulated process that set the timer, so that a
+        timer from before a restart does nothing.
+        """
         if self.proposer is None or life != self._life or not self.leading:
             return
         random = self._world.random

@@ -113,7 +113,7 @@ class SimulatedGateway:
         )
 
     def hear_report(self, report: RegionReport) -> None:
-        """Store another region's report, even if it arrives out of order."""
+        """Store a status report from another region's gateway, even if it arrives out of order."""
         if self.relay.up:
             self._reports[report.region] = (report, self._world.now)
 

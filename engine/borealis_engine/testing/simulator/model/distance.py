@@ -9,7 +9,7 @@ STRAY_S: Final = 2.0  # seconds by which a stray message is late at most
 
 
 class Distance:
-    """Carries the messages between all gateways."""
+    """The simulated network between the gateways of all regions, which delays and loses messages."""
 
     def __init__(self, world: Clockwork) -> None:
         self._world = world

@@ -99,7 +99,7 @@ class RetentionOracle:
         return {name: lost + sum(not d.forgetful and d.images_known.get(name, False) for d in disks) for name in names}
 
     def _spans(self) -> list[tuple[int, int]]:
-        """Return which part of the acknowledged log each disk holds."""
+        """Return, for each member's disk, the (start, end) LSN range of the acknowledged log that it holds."""
         end = wal.BASE + len(self._truth)
         return [(wal.BASE, end) if disk.forgetful else self._span(disk, end) for disk in self._members()]
 

@@ -28,7 +28,7 @@ class Mishaps:
         self._operator.grow()
 
     def give_up(self) -> None:
-        """Abandon the replacement that is under way."""
+        """Make the simulated operator abandon the storage node replacement that is in progress."""
         self._operator.give_up()
 
     def operator_away(self) -> None:

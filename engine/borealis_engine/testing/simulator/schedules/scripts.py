@@ -1,6 +1,7 @@
-"""Scripted scenarios that random faults almost never produce. Each tests an edge case of one rule.
+"""Scripted scenarios that random faults almost never produce. Each tests an edge case of one protocol rule.
 
-A and B are the first two instances. Times are seconds. The lease is 0.8 at the nodes and 0.64 at the leader.
+A and B are the first two instances. Times are seconds. Storage nodes honor a leader's lease for 0.8 seconds, and the
+leader relies on it for 0.64 seconds.
 """
 
 from collections.abc import Callable

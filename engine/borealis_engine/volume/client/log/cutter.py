@@ -1,8 +1,8 @@
-"""Splits the volume's log at record boundaries for one reader. This module does no I/O.
+"""Splits the volume's log at record boundaries for one consumer, such as a replica. This module does no I/O.
 
-Invariant: a reader gets only whole records at or below the durable LSN, so it never has to be rewound. The records are
-contiguous, even if they come from different storage nodes. A record can be 1 GB long, so for very long records only the
-positions are kept in memory.
+Invariant: the consumer gets only whole records at or below the durable LSN, so it never has to be rewound. The records
+are contiguous, even if they come from different storage nodes. A record can be 1 GB long, so for very long records only
+the positions are kept in memory.
 """
 
 from dataclasses import dataclass
@@ -35,11 +35,11 @@ class RecordPiece:
 
 
 class Cutter:
-    """Splits the log from the LSN `passed` on into complete records. After a reconnect, continue with `resume`.
+    """Splits a stream of log into complete records. `passed` is the LSN up to which they have been delivered.
 
     An incomplete record is buffered up to a size limit (HELD). The bytes of a longer record are scanned and discarded.
     Once that record is complete and durable, `again` becomes True, and the caller uses `resume` to read it a second
-    time.
+    time. The caller also uses `resume` after a reconnect.
     """
 
     def __init__(self, *, passed: Lsn, log: LogFormat, whole: Lsn = NOTHING) -> None:
@@ -62,7 +62,7 @@ class Cutter:
 
     @property
     def scanned(self) -> Lsn:
-        """Return the end of the scanned log."""
+        """Return the LSN up to which the log has been received and scanned for record boundaries."""
         return self._scanner.fed
 
     @property

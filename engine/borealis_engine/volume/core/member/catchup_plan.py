@@ -51,8 +51,9 @@ def claim(state: DurableState, *, known: tuple[Epoch, Lsn], image_here: bool) ->
     """Return the log position that a storage node reports to candidates in an election.
 
     The node reports an empty log until its journal has all log that is embedded in the initial page image. The embedded
-    log is epoch 1, so it is complete once the node's log has reached the next epoch. This test does not read the image,
-    whose file may be damaged. `known` is the highest durable LSN that the node knows, as (epoch, LSN).
+    log is epoch 1, so it is complete once the node's log has reached the next epoch. The image itself is not consulted,
+    because its file may be damaged. `image_here` says whether the node can read that file, and is only passed on.
+    `known` is the highest durable LSN that the node knows, as (epoch, LSN).
     """
     epoch, durable = known
     history = state.held
@@ -68,7 +69,7 @@ def claim(state: DurableState, *, known: tuple[Epoch, Lsn], image_here: bool) ->
 
 
 def objection(begin: BeginEpoch, state: DurableState, durable: Lsn) -> str:
-    """Return why the node must refuse to enter the epoch of `begin`, or an empty string if it may enter.
+    """Return why a storage node must refuse a leader's request to enter its epoch; empty if the node may enter.
 
     `durable` is the LSN up to which the node knows its log to be committed.
     """

@@ -1,6 +1,6 @@
 """Validates requests to read a storage node's log, subscribe to it, and download or upload the initial page image.
 
-Only the permission is decided here; the shell transfers the bytes.
+Only the permission is decided here; the node's I/O layer (`storage.server.shell`) transfers the bytes.
 """
 
 from collections.abc import Callable
@@ -51,7 +51,7 @@ class Serving:
 
     @property
     def readable(self) -> Lsn:
-        """The LSN up to which readers may be sent log: stored here, committed, and not about to be truncated."""
+        """The LSN up to which this node may serve log: stored here, committed, and not about to be truncated."""
         held = self._pipe.held
         seen = self._pipe.seen
         return self._mark.here(held) if held is seen else min(self._mark.here(held), self._mark.here(seen))

@@ -14,7 +14,7 @@ GRACE_S: Final = 20.0
 
 
 def find_drop_time(facts: Facts, declaration: Declaration) -> float | None:
-    """Return when the database or role of a deleted object is to be dropped; None if it is retained."""
+    """Return when to drop the SQL database or role of a deleted Database or DatabaseRole; None if it is retained."""
     if declaration.deleted is None or not declaration.drops or DROPS not in declaration.finalizers:
         return None
     if facts.is_secondary:  # the drop would otherwise wait for a failover, which may come months later
@@ -32,7 +32,10 @@ def _is_redirected(declaration: Declaration) -> bool:
 
 
 def _has_successor(facts: Facts, declaration: Declaration) -> bool:
-    """Return whether an object that is not being deleted declares the same SQL name, even with an invalid spec."""
+    """Return whether another Database or DatabaseRole names the same SQL database or role as `declaration`.
+
+    Objects that are being deleted do not count, but objects with an invalid spec do.
+    """
     return any(
         (each.kind, each.sql_name) == (declaration.kind, declaration.sql_name)
         for each in facts.declarations

@@ -1,6 +1,7 @@
-"""Creates, adopts and drops declared databases.
+"""Creates, adopts and drops the PostgreSQL databases that Database objects describe.
 
-A declared database is owned by its group role for `owner` access. The existence of that role marks it as managed.
+Each such database is owned by a group role, whose members are the roles with `owner` access to the database. The
+existence of the group role marks the database as managed by Borealis.
 """
 
 from typing import Final
@@ -22,7 +23,11 @@ _OWNER: Final = """
 
 
 async def keep_database(home: MasterSession, database: DeclaredDatabase) -> None:
-    """Create a declared database, or transfer an existing one to its owning group role."""
+    """Create the database that a Database object describes, or adopt an existing one.
+
+    The database's owner becomes a group role, whose members are the roles with `owner` access. Raise SpecInvalid if the
+    database exists, Borealis does not manage it yet, and `spec.adopt` is not set.
+    """
     name = database.name
     group = name_group(name, Access.OWNER)
     if not await rows(home.connection, _OWNER, (name,)):

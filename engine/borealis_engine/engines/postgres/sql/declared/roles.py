@@ -1,7 +1,7 @@
-"""Creates, adopts and drops declared roles.
+"""Creates, adopts and drops the PostgreSQL roles that DatabaseRole objects describe.
 
-A role is recorded as managed only if the master user may administer it. The superuser then sets password and settings,
-because on PostgreSQL 15 nobody else may alter a role that replicates.
+A role is recorded as managed by Borealis only if the master user may administer it. The superuser then sets password
+and settings, because on PostgreSQL 15 nobody else may alter a role with the REPLICATION attribute.
 """
 
 import asyncio
@@ -30,7 +30,11 @@ _WITH_DEFAULTS: Final = """
 
 
 async def keep_login(home: MasterSession, role: DeclaredRole) -> None:
-    """Create or adopt a role, and restore its password and its connection limit."""
+    """Create or adopt the role that a DatabaseRole describes, and make sure that it can log in.
+
+    Its password and connection limit are set to those of `role` if they differ. Raise SpecInvalid if the role exists,
+    Borealis does not manage it yet, and `spec.adopt` is not set.
+    """
     name = role.name
     connection = home.connection
     limit = role.connection_limit or -1
@@ -57,7 +61,11 @@ async def keep_login(home: MasterSession, role: DeclaredRole) -> None:
 
 
 async def drop_role(home: MasterSession, name: str) -> None:
-    """Drop a managed role. Objects that it created with `owner` access pass to the role that owns their database."""
+    """Drop a role that was created or adopted for a DatabaseRole. Do nothing for any other role.
+
+    In each database to which the DatabaseRole gave it `owner` access, the role's objects are first transferred to the
+    group role that owns the database.
+    """
     if await records.read_granted(home.connection, name) is None:
         return
     field = "spec.deletionPolicy"
