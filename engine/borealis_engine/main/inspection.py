@@ -109,7 +109,10 @@ def _verify(given: argparse.Namespace) -> int:
 
 
 def _read_directory(root: Path, *, digests: bool) -> Report | None:
-    """Inspect a storage node's data directory. If it is unreadable, print the reason and remedy, and return None."""
+    """Inspect a storage node's data directory. If it is unreadable, print the reason and remedy, and return None.
+
+    With `digests`, also verify the checksums of its page images and blobs.
+    """
     try:
         if not root.is_dir():
             raise DiskUnreadable(f"there is no such directory; {GIVE}")

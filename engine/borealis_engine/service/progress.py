@@ -20,7 +20,7 @@ ESTIMATE_S: Final = 1.0  # seconds of a step, after which its rate gives an esti
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _MeasuredStep:
-    """The progress of one step. `first`, `done` and `total` share an arbitrary unit."""
+    """The progress of one step of a long-running task, in any unit. `first` is the amount already done at its start."""
 
     name: str = ""
     began: float = 0.0

@@ -48,7 +48,7 @@ class CloneNodes(StorageNodes):
 
 
 class RestoredNodes(StorageNodes):
-    """A copy-on-write volume that is restored from a backup at a restore point."""
+    """The storage nodes of a test cluster that is restored from a backup, and reads pages from the backup on demand."""
 
     def __init__(self, directory: Path, place: BackupPlace, point: str) -> None:
         super().__init__(directory, cluster="restored")
@@ -84,7 +84,10 @@ async def revise(nodes: StorageNodes, *agents: Agent, **changes: Any) -> None:
 
 @asynccontextmanager
 async def cloning(nodes: CloneNodes, *, lends: bool = True) -> AsyncIterator[list[Agent]]:
-    """Run a clone's storage nodes during the block, and yield its agents, which are not started yet."""
+    """Run a clone's storage nodes during the block, and yield its agents, which are not started yet.
+
+    With `lends`, keep pinning the page images that the clone needs on its source volume, as the operator would.
+    """
 
     async def keep_lending() -> None:
         while lends:

@@ -139,13 +139,13 @@ class WriterDriver:
         self._after()
 
     def received(self, member: MemberId, envelope: Envelope) -> None:
-        """Pass a message to the core, unless the writer is frozen."""
+        """Pass a storage node's message to the protocol state machine, unless `freeze` has suspended this writer."""
         if not self._frozen:
             self.proposer.receive(member, envelope, self._loop.time())
             self._after()
 
     def configured(self, config: VolumeConfig) -> None:
-        """Pass a newer volume configuration to the core."""
+        """Pass a newer volume configuration to the protocol state machine."""
         self.proposer.configure(config)
 
     # --- the writer's effects ----------------------------------------------------------------------------------------
@@ -215,7 +215,7 @@ class WriterDriver:
     # --- client.creation.Creator ----------------------------------------------------------------------------------
 
     def end(self, reason: str) -> None:
-        """Report an internal error by failing the test's wait for the election."""
+        """Handle an internal error: if the election is still pending, make `wait_elected` raise RuntimeError."""
         if not self.elected.done():
             self.elected.set_exception(RuntimeError(reason))
 

@@ -369,7 +369,10 @@ def _draw_finding(overview: Overview, finding: Finding, canvas: Canvas) -> Table
 
 
 def draw_list(overviews: Sequence[Overview], canvas: Canvas, *, namespaces: bool) -> RenderableType:
-    """Return a list with one line per cluster, which includes the cluster's most severe problem."""
+    """Return a list with one line per cluster, which includes the cluster's most severe problem.
+
+    With `namespaces`, each cluster's name is prefixed with its namespace.
+    """
     headers = ("", "NAME", "STATUS", "COPIES", "READERS", "FINDINGS")
     columns = (Column(name, overflow="fold", no_wrap=name not in ("NAME", "FINDINGS")) for name in headers)
     table = Table(*columns, box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold")

@@ -46,7 +46,8 @@ SMALLEST_GIB: Final = 10  # the default of spec.storage.size
 def ensure_cluster(client: ApiClient, name: str, source: Source, show: Progress, *, by_dump: bool) -> Object:
     """Create the import's target DBCluster if it does not exist, wait until it is ready, and return it.
 
-    The source is checked first, so that no cluster is created for a database that cannot be imported.
+    The source is checked first, so that no cluster is created for a database that cannot be imported. `by_dump` means
+    that the import makes a one-time copy, so the source need not support replication.
     """
     if client.find(clusters.cluster_path(client.namespace, name)) is None:
         if isinstance(source, Database):
@@ -94,6 +95,7 @@ def open_import(
     """Yield an importer that copies `source` into the DBCluster `name`.
 
     `to` is a connection URI whose parts override the cluster's own. If `client` is None, it alone defines the target.
+    `inside` likewise overrides parts of a PostgreSQL source's URI, for the connection from the target to the source.
     """
     cluster = clusters.select_cluster(client, client.namespace, name) if client else None
     engine = POSTGRESQL if isinstance(source, Database) else MYSQL

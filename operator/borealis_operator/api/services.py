@@ -48,7 +48,7 @@ class CustomEndpoint:
     excluded: tuple[str, ...] = ()
 
     def admits(self, instance: str) -> bool:
-        """Return whether the static or excluded list allows this DBInstance to be a member."""
+        """Return whether this endpoint may route to a DBInstance, according to its `static` or `excluded` list."""
         return instance in self.static if self.static else instance not in self.excluded
 
     def to_spec(self) -> dict[str, str | list[str]]:

@@ -106,7 +106,11 @@ class Agents(Protocol):
         ...
 
     async def promote(self, uid: str, *, succeeds: int = 0, predecessor: str = "") -> None:
-        """Ask an instance to become the writer; the options are those of `PromotionRequest`."""
+        """Ask an instance to become the writer.
+
+        In a switchover, `succeeds` is the epoch of the writer that is about to resign, and `predecessor` is that
+        writer's address. In a failover, `succeeds` is 0.
+        """
         ...
 
     async def resign(self, uid: str, successor: str) -> None:
@@ -122,15 +126,18 @@ class Agents(Protocol):
         ...
 
     async def change_version(self, uid: str, request: DepartureRequest | CutoverRequest) -> None:
-        """Ask the writer to stop for an upgrade, or an upgrader to cut over. The result appears in its status."""
+        """Ask the writer to resign for a major upgrade, or the upgrader pod to switch the volume's major version.
+
+        The result appears in that pod's status.
+        """
         ...
 
     async def pause(self, uid: str, order: PauseOrder) -> None:
-        """Ask an instance to pause or to resume. The result appears in its status."""
+        """Ask an instance of a serverless cluster to pause or to resume. The result appears in its status."""
         ...
 
     async def finish_backup(self, uid: str) -> None:
-        """Ask a materializer to end the log and complete the final backup. The result appears in its status."""
+        """Ask a materializer to fence all writers and complete the final backup. The result appears in its status."""
         ...
 
     async def set_database(self, uid: str, database: DatabaseSpec) -> None:

@@ -201,9 +201,10 @@ class FakeWorld:
             self.statuses[uid] = replace(status, claim=claim.size)
 
     async def promote(self, uid: str, *, succeeds: int = 0, predecessor: str = "") -> None:
-        """Elect an instance, which is the writer after the next `run`.
+        """Simulate the election of an instance, which becomes the writer at the next `run`.
 
-        With `succeeds`, it waits for the old writer to resign.
+        In a switchover, `succeeds` is the old writer's epoch, and the instance waits for that writer to resign.
+        `predecessor`, the old writer's address, is ignored.
         """
         status = self._require_reachable(uid)
         assert isinstance(status, InstanceStatus)
@@ -237,7 +238,10 @@ class FakeWorld:
         self.statuses[uid] = replace(status, resync=ResyncStatus(running=False, message="it is about to begin"))
 
     async def change_version(self, uid: str, request: DepartureRequest | CutoverRequest) -> None:
-        """Ask the writer to stop for an upgrade, or an upgrader to cut over. The result appears in its status."""
+        """Ask the writer to resign for a major upgrade, or the upgrader pod to switch the volume's major version.
+
+        The result appears in that pod's status.
+        """
         status = self._require_reachable(uid)
         assert isinstance(status, InstanceStatus)
         self.statuses[uid] = self.upgrades.take_request(status, request)
@@ -250,7 +254,10 @@ class FakeWorld:
         self.statuses[uid] = replace(status, backup=replace(status.backup, finishing=True))
 
     async def set_database(self, uid: str, database: DatabaseSpec) -> None:
-        """Apply the database specification, or raise AgentRefused if `no_access` is set."""
+        """Simulate applying the master password, roles, databases and extensions on an instance.
+
+        The writer raises AgentRefused if the test has put an error message in `self.no_access`.
+        """
         status = self._require_reachable(uid)
         assert isinstance(status, InstanceStatus)
         self._compared[database.digest] = database.master_password
@@ -440,7 +447,7 @@ def _run_gateways(world: FakeWorld) -> None:
 
 
 def _mount(world: FakeWorld, pod: Object, member: str, *, may_format: bool) -> StorageState:
-    """Return the state in which a storage node starts on its disk."""
+    """Bind a simulated storage pod's PVC, and return the node's initial state. `may_format` permits an empty disk."""
     claim = _claim(world, pod)
     assert claim
     metadata = claim["metadata"]
@@ -455,7 +462,7 @@ def _mount(world: FakeWorld, pod: Object, member: str, *, may_format: bool) -> S
 
 
 def _provision(world: FakeWorld) -> None:
-    """Provision each bound PVC with its requested size, unless it is listed in `rigid`."""
+    """Set each bound PVC's capacity to its requested size. The PVCs named in `world.rigid` fail to expand."""
     for (kind, _, name), claim in world.kube.objects.items():
         status = claim.get("status") or {}
         if kind != "PersistentVolumeClaim" or status.get("phase") != "Bound":
@@ -510,7 +517,7 @@ def _load_certificates(world: FakeWorld, pod: Object) -> None:
 
 
 def _count_pods(kube: FakeKube, pod: Object, node: str) -> int:
-    """Count the pods of the same kind on a node."""
+    """Count the pods on a Kubernetes node that have the same component label as `pod`."""
     part = pod["metadata"]["labels"][LABEL_COMPONENT]
     pods = [o for (kind, _, _), o in kube.objects.items() if kind == "Pod" and o["spec"].get("nodeName") == node]
     return sum(1 for p in pods if p["metadata"]["labels"][LABEL_COMPONENT] == part)

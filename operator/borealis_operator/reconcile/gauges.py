@@ -141,7 +141,10 @@ class ClusterGauges(Collector):
         self._time_failover(seen, began=bool(before))
 
     def count(self, key: ClusterKey, measures: Measures, *, expiry: float | None, now: float) -> None:
-        """Update the gauges of a cluster from a complete pass; `expiry` and `now` are in seconds since 1970."""
+        """Update the gauges of a cluster from a complete reconcile pass.
+
+        `expiry` is when the first of the cluster's certificates expires. It and `now` are in seconds since 1970.
+        """
         if seen := self._seen.get(key):
             numbers = {
                 **asdict(measures),
@@ -224,9 +227,9 @@ def _measure_regions(status: Raw) -> dict[str, float | None]:
 
 
 def _time_switchover(record: Raw, epoch: float) -> Numbers:
-    """Return the gauges for a switchover's duration, read from `status.lastFailover`.
+    """Return the duration gauge of the switchover that began `epoch`, from `record`, the `status.lastFailover`.
 
-    It cannot be timed like a failover, because the status never shows the cluster without a writer.
+    A failover is timed by how long the status shows no writer, but during a switchover it always shows one.
     """
     planned = record.get("reason") != FailoverReason.WRITER_LOST and record.get("newEpoch") == epoch
     total = section(record, "seconds").get("total")

@@ -176,7 +176,10 @@ def _describe_origin(cluster: Cluster, origin: Origin) -> list[Object]:
 
 
 def _mount_secret(pod: Object, secret: str, *, name: str, path: str, variable: str) -> None:
-    """Mount a Secret in a pod, if one is named. The mount is optional, so a missing Secret does not block the pod."""
+    """Mount the Secret `secret`, if one is named, at `path`, and set the environment variable `variable` to that path.
+
+    `name` names the pod volume. The mount is optional, so a missing Secret does not block the pod.
+    """
     container = own_container(pod)
     if secret:
         container["env"].append({"name": variable, "value": path})
@@ -232,7 +235,10 @@ def render_materializer_pod(
 def render_database_container(
     cluster: Cluster, name: str, command: str, config: VolumeConfig, zone: str, scratch: Scratch
 ) -> tuple[Object, list[Object]]:
-    """Return a container with a database server that is attached to the volume, and the pod's volumes."""
+    """Return the container that runs an agent and its database server, and the Kubernetes volumes that it mounts.
+
+    `scratch` describes the local disk for the server's data directory.
+    """
     engine = cluster.spec.engine
     env = {
         **_common_env(cluster, zone, config),

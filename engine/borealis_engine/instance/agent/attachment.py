@@ -313,9 +313,9 @@ class Attachment:
             self.state.become(Role.ATTACHING, reason)
 
     async def observe_replay(self, replica: Replica) -> AsyncGenerator[ReplayProgress, None]:
-        """Yield the current replay progress on each iteration, and update `following`.
+        """Yield the replica's current replay progress on each iteration, and also record it in `self.following`.
 
-        Raise AttachFailed if the server does not follow the volume, and ServerDied if it does not answer.
+        Raise AttachFailed if the server stops replicating from the volume, and ServerDied if it does not answer.
         """
         records = replica.records
         start = replica.image.log_start
@@ -380,7 +380,10 @@ class Attachment:
             timer.cancel()
 
     async def halt(self, reason: str) -> None:
-        """Report the instance as stopped, and stop its server before the lease expires."""
+        """Report the instance as stopped, and shut down its database server.
+
+        A slow server is killed within the duration of a leader lease, so that a deposed writer stops serving in time.
+        """
         log.info("stopping the database server: %s", reason)
         self.state.become(Role.STOPPED, reason)
         if self.replica is not None:
@@ -418,7 +421,8 @@ class Attachment:
     ) -> Replica:
         """Start a replica, and clean it up if the start fails.
 
-        An instance with clients does not wait for the previous directory to be deleted, if the disk can hold both.
+        First wait until the previous replica's data directory is deleted. A reader or writer skips that wait if the
+        disk can hold both directories.
         """
         engine = self._engine
         setup = self._setup
@@ -522,8 +526,9 @@ def _note_silence(following: Following) -> None:
 async def _ask_seldom(connections: Connections, member: Member, known: tuple[Epoch, Lsn]) -> bool:
     """Return whether a storage node has a newer (epoch, durable LSN) than `known`. If the agent is idle, wait first.
 
-    This detects that the node from which the log is read has fallen behind. Detecting that late is harmless on a
-    materializer, which has no clients that could read stale rows.
+    A newer position shows that the node from which this replica streams has fallen behind. The wait is harmless,
+    because this function is used only for servers, such as the materializer's, that have no clients that could read
+    stale rows.
     """
     if is_resting():
         await sleep_or_rest(IDLE_LOOK_S)

@@ -34,7 +34,8 @@ def start_replica_tasks(
 ) -> None:
     """Start a replica's background tasks: session sampling, statistics, disk cache upkeep and prefetching.
 
-    They run until the replica is detached. If the event `active` is given, prefetching waits until it is set.
+    They run until the replica is detached. If the event `active` is given, prefetching waits until it is set. Hot pages
+    are prefetched first, and the remaining pages `fill_delay_s` seconds later.
     """
     server = replica.server
     faults = replica.faults

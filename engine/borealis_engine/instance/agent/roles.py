@@ -2,8 +2,8 @@
 
     Reading -> Campaigning -> Writing
 
-A failed candidacy and the end of an incarnation lead back to `Reading`. `role_state` has the finer steps that the
-status reports.
+An instance returns to `Reading` when it loses an election, or its server is discarded. The module `role_state` tracks
+the more detailed states that the status reports.
 """
 
 from dataclasses import dataclass, replace

@@ -1,6 +1,6 @@
 """Restarts an instance after each failure. Each run, called an incarnation, has one server and ends at any error.
 
-Invariant: every incarnation is ended by its role's `end`, however it stopped, before the next one begins.
+Invariant: however a run stops, `Supervised.end` discards its server and data directory before the next run begins.
 """
 
 import asyncio
@@ -36,7 +36,7 @@ class Supervised(Protocol):
 
 
 class Supervisor:
-    """Starts a role again whenever it fails."""
+    """Restarts the database server of an instance or a materializer whenever it fails."""
 
     def __init__(self, role: Supervised) -> None:
         self._role = role

@@ -94,7 +94,7 @@ class Tuning:
 
     @property
     def digest(self) -> str:
-        """Return the digest of the settings in force, or an empty string."""
+        """Return the hash of the settings that the running server uses; empty if none have been applied."""
         return self.in_force.digest if self.in_force else ""
 
     def want(self, settings: Settings) -> None:
@@ -134,8 +134,9 @@ class Tuning:
     async def start(self, make: Make, *, floor: Mapping[str, int] | None = None, leads: bool = False) -> Replica:
         """Start the server with the user's parameters. If it fails to start, retry with fewer of them.
 
-        `make` starts a server with a given configuration, and cleans up if it raises. `floor` and `leads` are passed on
-        as fields of that `ServerConfiguration`.
+        `make` starts a server with a given configuration, and cleans up if it raises. `floor` has the minimum values
+        that replay requires for max_connections and similar settings. `leads` means that the server is being started to
+        become the writer.
         """
         async with self._lock:
             settings = self._wanted
@@ -206,7 +207,10 @@ class Tuning:
         return replace(base, parameters=parameters, read_only=read_only, admission=admission, topology=self.topology)
 
     async def set_topology(self, topology: Topology, server: Callable[[], Server | None]) -> None:
-        """Record the operator's topology, and pass it to the server if one runs. Raise ServerDied if that fails."""
+        """Record the list of the cluster's serving instances, and pass it to the database server if one runs.
+
+        Raise ServerDied if the server cannot be reconfigured.
+        """
         async with self._lock:
             if self.in_force is not None and (running := server()) is not None:
                 await running.configure(replace(running.configuration, topology=topology))

@@ -39,7 +39,7 @@ _MARKS: Final = "marks"
 
 
 class ChangedFiles:
-    """The changes of one directory since it was extracted."""
+    """Tracks which files and pages of a data directory have changed since it was extracted from a page image."""
 
     def __init__(self, directory: DataDirectory, scratch: Path, times: Mapping[str, FileTimes]) -> None:
         self.directory = directory
@@ -81,7 +81,10 @@ class ChangedFiles:
         )
 
     def save(self) -> None:
-        """Save the state for `reopen`. Call it after the cache is frozen and before any capture. This blocks."""
+        """Save the record of changed files to disk, so that a restarted agent can `reopen` it. This blocks.
+
+        Call it after the disk cache has stopped evicting and spilling pages, and before a page image is made.
+        """
         image = self.directory.image
         cache = self.directory.cache
         content = image.image.blob if isinstance(image, InitialImage) else render_manifest(image.manifest)

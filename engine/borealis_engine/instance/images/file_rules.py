@@ -19,19 +19,23 @@ class FileRules(Protocol):
 
     @property
     def rebases(self) -> bool:
-        """Whether a running instance can switch to a later page image. Otherwise the operator has to restart it."""
+        """Whether a running instance can switch to a later page image. Otherwise the operator has to restart it.
+
+        An instance fetches its missing pages from one page image, which the volume cannot delete until that switch.
+        """
 
     @property
     def table_files(self) -> Sequence[str]:
         """Patterns for the files of tables and indexes, and for others whose pages may be spilled.
 
-        The server has to read and write these files only through calls that the preloaded library wraps, and no other
-        process may read them. The patterns are those of fnmatch(3) without flags, so `*` matches slashes too.
+        The server has to read and write these files only through calls that Borealis's LD_PRELOAD library intercepts,
+        and no other process may read them. The patterns are those of fnmatch(3) without flags, so `*` matches slashes
+        too.
         """
 
     @property
     def temporary_files(self) -> Sequence[str]:
-        """Patterns for the spillable temporary files, which only client statements write, and never replay."""
+        """Patterns for temporary files that may be spilled. Client statements write them, but log replay does not."""
 
     @property
     def status_files(self) -> Sequence[str]:
@@ -43,7 +47,7 @@ class FileRules(Protocol):
     def select(self, folder: str, names: Set[str]) -> Set[str]:
         """Return those of a folder's entries that belong in an image.
 
-        An image has what a replica needs to start. It has no log, no configuration and nothing of one instance. A
+        An image has what a replica needs to start. It has no log, no configuration and no instance-specific files. A
         folder that is left out is not searched. A selected entry must be a plain file or a folder.
         """
 
@@ -53,12 +57,12 @@ class FileRules(Protocol):
     def may_lack_pages(self, path: str) -> bool:
         """Return whether the server may start before the content of this file has been fetched.
 
-        Such a file must match `table_files`. The other files that match `table_files` are fetched on demand only if
-        they are huge, or if the disk is small.
+        Only a file that matches the patterns in `table_files` may qualify. A matching file for which this returns False
+        is fetched before the start, unless it is huge or the disk is small.
         """
 
     def may_rebase(self, path: str) -> bool:
-        """Return whether a later page image's pages of this file can replace a running server's (decision 126)."""
+        """Return whether a running server may switch to a newer page image for this file's pages (decision 126)."""
 
     def find_damaged(self, path: str, offset: int, pages: bytes) -> int | None:
         """Return the offset in the file of the first page with a wrong checksum, or None if there is none.

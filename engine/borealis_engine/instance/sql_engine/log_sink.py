@@ -25,7 +25,7 @@ class LogSink(Protocol):
         """Record an administrative action on the cluster in the audit log. This does not block."""
 
     def note_identity(self, ticket: str, identity: str) -> None:
-        """Remember the identity of an accepted token. `ticket` is the unique name of the login in the server log."""
+        """Remember whom a login token has authenticated. `ticket` is the unique name of the login in the server log."""
 
     def take_identity(self, ticket: str) -> str:
         """Return and forget the identity behind a token login, or an empty string if it is unknown.

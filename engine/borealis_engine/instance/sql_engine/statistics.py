@@ -37,7 +37,7 @@ class ClientGroup(NamedTuple):
 
 
 class SequenceUse(NamedTuple):
-    """How much of its range a sequence or auto-increment column has used. Instances sort by that ratio."""
+    """How much of its range a sequence or auto-increment column has used. These tuples sort by that ratio."""
 
     ratio: float
     database: str

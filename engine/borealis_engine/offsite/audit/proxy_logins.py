@@ -1,6 +1,6 @@
-"""Adds the logins that the pods of the proxy report to an instance's audit log.
+"""Adds the login events that proxy pods report to an instance's audit log.
 
-Invariant: a sender can add only logins, logouts and gaps, and each of its records has the field `proxy`.
+Invariant: a proxy can add only logins, logouts and notices of lost events. Each record names it in the field `proxy`.
 """
 
 import asyncio

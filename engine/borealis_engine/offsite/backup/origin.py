@@ -148,7 +148,8 @@ class BackupOrigin:
     ) -> None:
         """Set up a restore of the backup at `place` to the recovery target `point`.
 
-        `own` is the uid of the new cluster, which may write its own backup to the same location.
+        `own` is the uid of the new cluster, which may write its own backup to the same location. `is_temporary` means
+        that this cluster is a temporary clone. `secret` is the directory with the object store's credentials.
 
         With `borrows` and write access to the store, pages are pinned in the backup and fetched on demand. Otherwise
         all pages are read before the cluster starts. `keys` must hold the data keys of an encrypted backup before

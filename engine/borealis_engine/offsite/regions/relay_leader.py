@@ -52,7 +52,7 @@ class RelayLeader:
 
     @property
     def leadership(self) -> Leadership | None:
-        """Return the gateway's current term as the volume's leader, or None if it has not won an election."""
+        """Return the gateway's current leadership of the local volume, or None if it has not won an election."""
         return self._leadership if self.history else None
 
     def configure(self, config: VolumeConfig) -> None:
@@ -128,7 +128,7 @@ class RelayLeader:
         leadership.tasks.spawn(self.retention.run(lambda: leadership.ticker.is_still))
 
     async def append(self, data: bytes) -> None:
-        """Append log at `end`, waiting whenever the volume cannot accept more."""
+        """Append `data` to the local volume's log, waiting whenever the volume cannot accept more."""
         leadership = self._require()
         at = 0
         while at < len(data):

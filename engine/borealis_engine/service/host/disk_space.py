@@ -54,12 +54,16 @@ class DiskSpace:
         """Return the disk space in bytes that a server needs in addition to its data files of `database` bytes.
 
         The space is for the transaction log, for temporary files, and for pages that a checkpoint writes.
+        `working_space` is the SQL engine's own estimate of it. The result is at least that, but at most half of the
+        disk.
         """
         return min(max(self.size * 15 // 100, working_space), max(database // 4, working_space), self.size // 2)
 
     def reserve(self, database: int, working_space: int) -> int:
         """Return the bytes of disk that must stay free when the instance caches pages from the storage nodes.
 
-        This covers the kubelet's eviction margin, and the server's working space for a database of `database` bytes.
+        This covers the kubelet's eviction margin, and the log, temporary files and checkpoints of a database of
+        `database` bytes. `working_space` is the SQL engine's own estimate of the bytes that the server needs besides
+        its pages.
         """
         return self.kept + self.needed(database, working_space)

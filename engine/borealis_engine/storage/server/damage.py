@@ -5,7 +5,10 @@ from typing import NamedTuple, TypeAlias
 
 
 class StoredBlob(NamedTuple):
-    """Identifies a page blob by its digest. The type distinguishes it from the digest of the initial page image."""
+    """The SHA-256 of a blob on a storage node.
+
+    It is wrapped in a class to tell it from the SHA-256 of the initial page image, which is a plain string.
+    """
 
     name: str
 

@@ -103,7 +103,10 @@ class StorageMetrics(Collector):
         self._bytes += size
 
     def syncs(self, counts: Sequence[int], size: int, seconds: float) -> None:
-        """Add several journal syncs to the metrics. `counts` has their number for each bucket of the histogram."""
+        """Add several journal syncs to the metrics, which together wrote `size` bytes and took `seconds`.
+
+        `counts` has the number of syncs in each bucket of the duration histogram.
+        """
         for bucket, count in enumerate(counts[: len(self._syncs)]):
             self._syncs[bucket] += count
         self._sync_seconds += seconds
@@ -155,7 +158,7 @@ class StorageMetrics(Collector):
 
 
 class StatusCollector(Collector):
-    """Reads the status at each scrape."""
+    """A Prometheus collector that turns the storage node's current status into gauges at each scrape."""
 
     def __init__(self, status: Callable[[], StorageStatus], stalled: Callable[[], float]) -> None:
         self._status = status

@@ -59,7 +59,10 @@ class LenderHost(NodeLock, Protocol):
     failure: Exception | None  # what took the node out of service
 
     def extended(self, conn: Conn, stream: Stream, epoch: Epoch, flush: Lsn, beat: int) -> None:
-        """Acknowledge to the leader a log append that took the fast path and has now been synced to disk."""
+        """Acknowledge to the leader a log append that took the fast path and has now been synced to disk.
+
+        `flush` is the LSN up to which the log is synced, and `beat` is the sequence number of the leader's message.
+        """
 
     def fill_ahead(self) -> None:
         """Start preallocating journal space in the background if little is left."""
@@ -69,7 +72,10 @@ class LenderHost(NodeLock, Protocol):
 
 
 class NodeLender:
-    """Moves a node's append path between Python and the native library. `lock` serves as the lock of the `Shell`."""
+    """Hands a storage node's log appends over to the C fast path, and takes them back when Python needs the node.
+
+    The node's I/O layer (`Shell`) uses this object's `lock` to guard the node's state.
+    """
 
     def __init__(self, shell: LenderHost, library: ctypes.CDLL) -> None:
         self._shell = shell
@@ -120,7 +126,7 @@ class NodeLender:
         return True
 
     def publish(self) -> None:
-        """Publish the node's current state to the log streams that the native library serves."""
+        """Tell the C code that streams log to replicas up to which LSN this node's log is now readable."""
         self.tail.publish()
 
     def take_back(self, progress: layout.NodeProgress) -> None:

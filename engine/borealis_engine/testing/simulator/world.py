@@ -1,4 +1,7 @@
-"""One simulation run with six nodes, three instances and two readers: inject faults, recover, and check the result."""
+"""One simulation run of a volume: inject faults, recover, and check the result.
+
+A run has six storage nodes, three instances that can become the writer, and two more that only read the log.
+"""
 
 from dataclasses import dataclass, replace
 from typing import Final
@@ -111,7 +114,8 @@ def make_volume(
 ) -> Scene:
     """Create the simulated components of one volume, on their own network.
 
-    In a global database, each component's name is prefixed with the name of its region.
+    In a global database, each component's name is prefixed with the name of its region. `stamp` is a number that is
+    mixed into each log record, so that no two regions write identical bytes.
     """
     network = Network(world)
     at = f"{regions.region}-" if regions else ""

@@ -231,7 +231,10 @@ async def _find_borrowed(images: ImageClient) -> dict[str, int]:
 
 
 async def _copy(connections: Connections, images: ImageClient, blob: str, size: int, spool: Path) -> None:
-    """Upload a blob to the nodes that lack it, except for unreachable ones. Raise VolumeError if a node is full."""
+    """Copy a blob from the volume's origin to the reachable storage nodes that should have it but do not.
+
+    The blob is staged in the directory `spool`. Raise VolumeError if a node is full.
+    """
     full = False
     with ExitStack() as stack:
         file = None

@@ -36,7 +36,10 @@ async def read_log(
 async def read_on(
     conversation: Conversation, member: Member, *, start: Lsn, upto: Lsn, epoch: Epoch
 ) -> AsyncGenerator[m.LogData, None]:
-    """Like `read_log`, but on an open connection that serves several requests."""
+    """Yield a storage node's log from `start` to `upto`, as far as the node has it, over an open connection.
+
+    The node refuses unless its last epoch is `epoch`. With 0, it accepts any epoch but sends only durable log.
+    """
     at = start
     await conversation.send(m.Read(epoch=epoch, start=start, upto=upto))
     while True:
@@ -64,10 +67,11 @@ async def subscribe(
     paced: bool = False,
     on_open: OnOpen | None = None,
 ) -> AsyncGenerator[m.Feed, None]:
-    """Follow the log from `start` up to the durable LSN for as long as the caller iterates.
+    """Stream a storage node's durable log from `start` on, for as long as the caller iterates.
 
-    An empty Feed comes at least each second. After a Feed with a new history the bytes may continue at a lower LSN (the
-    new leader's start); within a history they are contiguous. Raise Disconnected if the node times out or disconnects.
+    The node sends log after each commit, or else 10 times a second with `batched`, or 30 times with `paced`. A message,
+    possibly empty, arrives at least every second. The log is contiguous, except that a message with a new epoch history
+    may go back to the new leader's start LSN. Raise Disconnected if the node times out or disconnects.
     """
     async with converse(endpoint, member) as conversation:
         if on_open is not None:

@@ -10,9 +10,9 @@ from borealis_engine.volume.core.messages import HeldImage, ImageList
 def find_attachable(lists: Iterable[ImageList], lent: Collection[str] = ()) -> list[HeldImage]:
     """Return the distinct page images that any node lists as complete and whose log is still retained.
 
-    An image that was completed late may need log that has already been dropped, and is then omitted. The images in
-    `lent` are exempt from that check, because clones read only their pages. Any other image with epoch 0 is omitted
-    too: it belongs to a Snapshot, and has no position in the volume's log.
+    An image that was completed late may need log that has already been dropped, and is then omitted. So is an image
+    with epoch 0, which belongs to a Snapshot and has no position in the volume's log. Neither rule applies to `lent`,
+    the images that are pinned for clones, because clones read only their pages.
     """
     lists = list(lists)
     floor = max((each.floor for each in lists), default=NOWHERE)

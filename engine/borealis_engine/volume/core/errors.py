@@ -1,13 +1,13 @@
-"""The exceptions of the protocol core, classified by cause.
+"""The exceptions of the log protocol's state machines, classified by cause.
 
 CoreError
-├── Misuse          the shell called an input at the wrong moment or with bytes out of order
+├── Misuse          the I/O layer called a state machine in the wrong state, or passed log out of order
 └── SafetyViolated  an operation was refused because it would break an invariant of the volume; always a bug
 """
 
 
 class CoreError(Exception):
-    """Base class of the core's errors."""
+    """Base class of the errors that the log protocol's state machines raise."""
 
 
 class Misuse(CoreError):

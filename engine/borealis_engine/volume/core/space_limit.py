@@ -54,13 +54,13 @@ class SpaceLimit:
 
     @property
     def upto(self) -> Lsn:
-        """The LSN up to which ordinary appends of the newest epoch are accepted."""
+        """The LSN up to which this member has disk space for the current leader's appends."""
         seen = self._pipe.seen
         return self._upto(seen.history[-1].start if seen.history else Lsn(0), seen.start)
 
     @property
     def left(self) -> int:
-        """The number of bytes that remain for ordinary appends."""
+        """The bytes of log that this member can still accept from the leader before its disk counts as full."""
         return max(0, self.upto - self._pipe.held.flush)
 
     def refuses(self, start: Lsn, upto: int, *, first: Lsn) -> bool:
@@ -74,7 +74,10 @@ class SpaceLimit:
         return start > max(last, held) or upto > max(self._upto(start, first), held, start)
 
     def _upto(self, start: Lsn, first: Lsn) -> Lsn:
-        """Return the LSN up to which the disk has space, if the epoch starts at `start` and the log at `first`."""
+        """Return the LSN up to which the disk has space for log.
+
+        `start` is the LSN at which the leader's epoch begins, and `first` is the oldest LSN that this member stores.
+        """
         base = max(self._flush, first)
         return Lsn(min(max(base + self._plain, min(start + ALLOWANCE, base + self._last), 0), UNBOUNDED))
 

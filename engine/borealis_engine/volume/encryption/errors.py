@@ -2,7 +2,7 @@
 
 EncryptionError
 ├── KeyMissing     the data is encrypted, and this process has no key ring, or its ring lacks that data key
-└── SealBroken     sealed bytes were changed, or were sealed for another purpose
+└── SealBroken     authentication failed: the ciphertext was changed, or was encrypted for another purpose
 """
 
 

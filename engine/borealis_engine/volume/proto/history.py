@@ -49,7 +49,10 @@ def needs_version_8(history: History) -> bool:
 
 
 def drop_salts(history: History) -> History:
-    """Remove the salts from an epoch history for a peer on protocol version 6, unless the history depends on them."""
+    """Remove the salts from an epoch history, for a peer on protocol version 6, which has no field for them.
+
+    A history that version 6 cannot represent, such as that of an encrypted volume, is returned unchanged.
+    """
     return tuple(replace(entry, salt="") for entry in history) if suits_version_6(history) else history
 
 

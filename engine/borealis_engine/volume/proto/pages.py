@@ -74,7 +74,10 @@ class PackedLayer:
 
 
 def pack_layer(content: bytes, seal: ChunkCipher, image_format: int) -> PackedLayer:
-    """Compress the pages of a layer, with a chunk size that suits their content and the image format."""
+    """Compress the pages that a page image stores for one extent, and encrypt them with `seal`.
+
+    The number of pages that are compressed together depends on their content and on the image format.
+    """
     chunk_pages = CHUNK_PAGES if image_format == 1 else choose_chunk_pages(content)
     data, table_crc = pack_pages(content, seal, chunk_pages)
     return PackedLayer(data=data, table_crc=table_crc, chunk_pages=chunk_pages)
@@ -100,7 +103,10 @@ def choose_chunk_pages(content: bytes) -> int:
 def pack_pages(
     content: bytes | memoryview, seal: ChunkCipher = keep_plain, chunk_pages: int = CHUNK_PAGES
 ) -> tuple[bytes, int]:
-    """Compress the whole pages in `content`. Return the chunk table followed by the chunks, and the table's CRC-32C."""
+    """Compress `content` in chunks of `chunk_pages` pages, and encrypt each chunk with `seal`.
+
+    Return a table of the chunks' sizes and checksums followed by the chunks, and the table's CRC-32C.
+    """
     assert len(content) % PAGE == 0
     compressor = zstandard.ZstdCompressor(level=LEVEL)
     view = memoryview(content)

@@ -72,7 +72,7 @@ RequestHandler: TypeAlias = Callable[[web.Request], Awaitable[web.StreamResponse
 class Surface:
     """The status, probes and commands that a pod exposes over HTTP.
 
-    `configure` returns the configuration in effect after the call.
+    The callback `configure` offers the pod a volume configuration, and returns the one that the pod then uses.
     """
 
     status: Callable[[], Status]
@@ -123,7 +123,7 @@ class Changes:
 
 
 class StatusLine:
-    """Caches the JSON status line of one event stream, because building it is an idle pod's largest cost."""
+    """Caches the pod's JSON status for one `/events` stream, because building it is an idle pod's largest CPU cost."""
 
     def __init__(self, surface: Surface) -> None:
         self._surface = surface

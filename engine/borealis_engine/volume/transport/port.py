@@ -215,7 +215,10 @@ class Port:
     def _end(
         self, line: _AcceptedConnection, thread: threading.Thread, reason: str, drop: Drop, *, counts: bool
     ) -> None:
-        """Close the connection of an exiting thread, unless another thread has taken it over."""
+        """Close the connection of an exiting thread, unless another thread has taken it over.
+
+        With `counts`, the connection is always counted as dropped, with the cause `drop`.
+        """
         with self._lock:
             if line.reader is not thread:
                 return

@@ -70,7 +70,7 @@ class PostgresWorkload:
         return TpcB(find_binaries(os.environ).path("pgbench"), url)
 
     def kill_writer(self, local: LocalCluster) -> tuple[str, str]:
-        """Kill the writer right after a segment switch."""
+        """Kill the writer right after a WAL segment switch. Return the name of this fault, and a log message."""
         return "kill-after-switch", kill_after_switch(local)
 
     def check_reader(self, local: LocalCluster, reader: Pod, books: Books) -> list[str]:

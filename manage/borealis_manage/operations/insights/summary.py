@@ -1,4 +1,4 @@
-"""Pure functions that aggregate performance history chunks into chart columns of equal duration.
+"""Pure functions that aggregate the recorded database load and metrics into chart columns of equal duration.
 
 Load is averaged only over the intervals in which at least one instance took samples. An outage therefore appears as a
 gap, and does not lower the averages.
@@ -92,7 +92,7 @@ def _list_parts(parts: Mapping[str, float]) -> list[dict[str, object]]:
 
 
 class _PeriodSums:
-    """Running totals over the history chunks added so far. Chart columns are keyed by their start time."""
+    """Running totals of the database load and metrics recorded in a period. Chart columns are keyed by start time."""
 
     def __init__(self, period: ChartPeriod) -> None:
         self._period = period
@@ -104,7 +104,7 @@ class _PeriodSums:
         self._figures = defaultdict[tuple[Figure, str], dict[int, tuple[float, int, float]]](dict)
 
     def add_steps(self, chunk: HistoryChunk, instance: str, steps: Sequence[int]) -> None:
-        """Add an instance's samples to the totals. `steps` are the indexes of the chunk's time intervals to include."""
+        """Add an instance's samples to the totals. `chunk` holds 15 minutes of them; `steps` indexes those to add."""
         for kind, totals in self._rankings.items():
             for name, series in chunk.rankings.get(kind, {}).items():
                 totals[name] += sum(map(series.__getitem__, steps))

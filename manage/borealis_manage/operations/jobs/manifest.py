@@ -105,7 +105,8 @@ def _render_logins(clusters: Sequence[str]) -> Object:
 def _render_marks(job: Job, cluster: Mapping[str, Any], model: Object) -> Object:
     """Return the labels and annotations for a job's pod.
 
-    They include those in `spec.instance`, which admission policies, a service mesh or cloud IAM may require.
+    They include those in `spec.instance`, which admission policies, a service mesh or cloud IAM may require. Those for
+    a service mesh and for access to a clone's source are also copied from `model`, one of the cluster's pods.
     """
     placement = cluster["spec"].get("instance") or {}
     admitted = {job_label(name): "true" for name in (cluster["metadata"]["name"], *job.logins)}

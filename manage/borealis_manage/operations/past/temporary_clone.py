@@ -90,7 +90,10 @@ def delete_clone(client: ApiClient, clone: Object) -> None:
 
 
 def render_spec(cluster: Object, point: Mapping[str, str], place: Place, *, writable: bool) -> Object:
-    """Return a temporary clone's spec. It inherits the source's encryption key, audit settings and network rules."""
+    """Return a temporary clone's spec. It inherits the source's encryption key, audit settings and network rules.
+
+    `point` is the restore point, and `place` says whether it is read from the source's volume or from its backup.
+    """
     name = cluster["metadata"]["name"]
     spec = creation.merge(inheritance.inherit(cluster["spec"]), LEAN)
     spec["temporaryCloneOf"] = {"name": name, "uid": clusters.volume_id(cluster), "writable": writable}

@@ -43,7 +43,10 @@ def is_writer_too_old(facts: Facts) -> bool:
 
 
 def lacks_drain_rehearsal(facts: Facts, attempt: str) -> bool:
-    """Return whether an upgrade attempt must wait for the writer's test of whether slot consumers catch up."""
+    """Return whether a major upgrade must still wait for the writer's dry run of draining its replication slots.
+
+    The dry run tests whether the slots' consumers catch up. `attempt` identifies this attempt at the upgrade.
+    """
     writer = _find_writer(facts)
     if writer is None:
         return True

@@ -29,7 +29,7 @@ STORING_S: Final = 120.0  # seconds after a Snapshot was taken for which a rebui
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RebuildPlan:
-    """The next step in recreating a secondary's volume from the primary: a preparation, or the rebuild itself."""
+    """The next actions towards recreating a secondary's volume from the primary, and what that still waits for."""
 
     config: GlobalConfig
     steps: tuple[Action, ...] = ()
@@ -125,7 +125,7 @@ def _find_blocker(facts: Facts, config: VolumeConfig, known: GlobalConfig, seen:
 
 
 def _find_storing(facts: Facts, known: GlobalConfig) -> str:
-    """Return the name of a Snapshot that is about to reach the backup, for which a volume rebuild waits; or "".
+    """Return the name of a Snapshot that is still being copied to the backup, and so delays a volume rebuild; or "".
 
     The wait only saves space in the object store. A Snapshot that is not in the backup before the rebuild gets a full
     copy of its pages there afterwards (decision 104).

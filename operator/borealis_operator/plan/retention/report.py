@@ -46,7 +46,10 @@ def with_notice(facts: Facts, status: Mapping[str, Any]) -> Mapping[str, Any]:
 
 
 def _notice_conditions(facts: Facts) -> Iterator[Condition]:
-    """Yield DeletionScheduled while a retention reduction is pending, with each due time and the remedy."""
+    """Yield the DeletionScheduled condition while a shorter retention period or `spec.ttl` has yet to take effect.
+
+    The message says when each change takes effect, and what the user can do.
+    """
     pending = facts.retention.pending
     if not pending:
         return
@@ -88,7 +91,10 @@ def render_reductions(facts: Facts) -> list[dict[str, Any]]:
 
 
 def applied_steps(facts: Facts) -> Iterator[Action]:
-    """Post an Event for each shortened retention that took effect, and remove the annotation that expedited it."""
+    """Post an Event for each reduction of a retention setting that has taken effect.
+
+    Also remove the `apply-retention` annotation, with which a user applies such reductions without the usual delay.
+    """
     cluster = facts.cluster
     for each in facts.retention.applied:
         if each.field != TTL:

@@ -36,7 +36,10 @@ NEAR_THE_LIMIT: Final = "it is near its spill limit"
 
 
 def plan_renewal(storage: StorageAssessment, entitlements: Sequence[Entitlement]) -> Rollout:
-    """Find the instances whose restart would free spilled pages or an old page image, and what blocks the restart."""
+    """Find the instances whose restart would free spilled pages or an old page image, and what blocks the restart.
+
+    `entitlements` says which instances would get a new pod. The others are never restarted.
+    """
     facts = storage.facts
     pages = storage.pages
     before = facts.cluster.status.condition(RENEWED)
@@ -71,7 +74,7 @@ def find_renewal_start(facts: Facts) -> float | None:
 
 
 def measure_cost(status: InstanceStatus, pages: KeptPages) -> int:
-    """Estimate the bytes that restarting an instance would free on the storage nodes, not counting replication."""
+    """Estimate the bytes that restarting an instance would free on the storage nodes, counting each page once."""
     cache = status.cache
     if cache is None or cache.permanent is None:
         return 0
@@ -141,7 +144,10 @@ def _is_urgent(facts: Facts, pod: Pod) -> bool:
 
 
 def _measure_fill(pod: Pod) -> float:
-    """Return the fraction of an instance's spill limit that is used by spilled pages which only a restart can free."""
+    """Return how close an instance is to its quota of spilled pages, as a fraction.
+
+    Only the spilled pages that cannot be freed without a restart are counted.
+    """
     status = pod.agent.status
     cache = status.cache if isinstance(status, InstanceStatus) else None
     if cache is None or not cache.permanent or not cache.spill_limit:

@@ -73,7 +73,10 @@ def render_storage_nodes(a: StorageAssessment) -> list[dict[str, Any]]:
 
 
 def _describe_page_node(health: MemberHealth, *, unwanted: bool) -> str:
-    """Describe a page node's life cycle stage and its problem, if any."""
+    """Describe whether a page node is new or being removed, and its problem, if any.
+
+    `unwanted` means that the node is due for removal, even if its pages are not being moved away yet.
+    """
     node = health.member
     if is_leaving(node):
         stage = "is being emptied, and removed after that"

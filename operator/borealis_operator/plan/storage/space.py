@@ -39,7 +39,7 @@ class Fullness:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Space:
-    """The disk usage of the storage nodes that report it, and the decision on growth."""
+    """The disk usage of the storage nodes that report it, and whether the volume is full or should be enlarged."""
 
     members: tuple[Fullness, ...]  # by name
     page_nodes: tuple[Fullness, ...]  # by name

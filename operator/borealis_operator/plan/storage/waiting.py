@@ -26,11 +26,13 @@ def count_waits(
     delay: float,
     writer_heard: bool,
 ) -> dict[MemberId, Waited]:
-    """Return the updated wait times of all storage nodes. `heard` is the number of reachable members.
+    """Return how long each storage node has been unavailable or slow, by advancing the times in `memory`.
 
-    `others` are the joining node and the page nodes. Time accumulates only while four other members are reachable, so
-    that an isolated or starved operator does not conclude that nodes are lost. The time is frozen for a node that is
-    starting or catching up, and for a slow node while the writer, which alone detects slowness, is unreachable.
+    `others` are the joining node and the page nodes. `heard` is the number of reachable members, `writer_heard` says
+    whether the writer is reachable, and `delay` is the replacement delay in seconds. Time accumulates only while four
+    other members are reachable, so that an isolated or starved operator does not conclude that nodes are lost. The time
+    is frozen for a node that is starting or catching up, and for a slow node while the writer, which alone detects
+    slowness, is unreachable.
     """
     waits = {}
     six = {health.member.id for health in members}
@@ -58,9 +60,9 @@ def count_waits(
 def recall_waits(facts: Facts) -> Memory:
     """Return how long each storage node has been unhealthy, which decides when it is replaced.
 
-    After disks were restored from copies, the times stay at zero until a writer is elected, so that no node is
-    replaced. The exception is when the user has given up so many disks that only replacements can restore the write
-    quorum.
+    After the storage nodes' PVCs were restored from copies, such as disk snapshots, the times stay at zero until a
+    writer is elected, so that no node is replaced. The exception is when so many nodes with outdated disks are kept
+    down that only replacements can restore the write quorum.
     """
     adoption = facts.cluster.adoption
     is_restoring = adoption is not None and adoption.stage is not Stage.DONE

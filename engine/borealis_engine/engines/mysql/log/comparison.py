@@ -40,7 +40,10 @@ NAMED: Final = 20  # the most differing tables that the status lists
 
 
 async def compare_rounds(sessions: Sessions, gate: Gate, every_s: Callable[[], int]) -> None:
-    """Publish checksums of all tables every `every_s()` seconds (0: never), and of the schema also soon after DDL."""
+    """Periodically write the writer's table and schema checksums to the log, for replicas to compare with theirs.
+
+    `every_s` returns the interval in seconds, or 0 to disable this. The schema is also checksummed soon after DDL.
+    """
     began = time.monotonic()
     first = True
     statements = gate.tail.statements
@@ -100,10 +103,10 @@ async def _publish_part(sessions: Sessions, gate: Gate, tables: Sequence[Table])
 
 
 async def _take_snapshot(session: Session, gate: Gate, check: bytes) -> int | None:
-    """Start a consistent snapshot on the writer, and log a record that tells replicas to take theirs there.
+    """Start a consistent snapshot on the writer, and log a record at which replicas take their own snapshots.
 
-    Return how many statement transactions, such as DDL, precede the snapshot, so that later DDL can be detected. Return
-    None if no attempt succeeded.
+    `check` is the record's body. Return how many transactions that were logged as SQL text, such as DDL, precede the
+    snapshot, so that later DDL can be detected. Return None if no attempt succeeded.
     """
     for _ in range(ATTEMPTS):
         with gate.paused() as whole:

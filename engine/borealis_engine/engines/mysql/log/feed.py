@@ -246,7 +246,7 @@ class BinlogFeed:
             channel.add(render_new_file(self._files, self._own_binlog))
 
     async def _handle_control_record(self, part: RecordPart) -> None:
-        """Handle a log record that is not a transaction, such as ORIGIN, CHECK or CHECKSUMS."""
+        """Handle a log record that is not a transaction: the start of a backtrack, or a step of a table comparison."""
         if part.kind == Kind.ORIGIN:
             self._give_up(BACKTRACKED)
             raise LogGone(BACKTRACKED)

@@ -2,7 +2,7 @@
 
 The plugin refuses statements that would make replicas diverge, accepts tokens in place of passwords, and reports events
 for the audit log. The C code forwards these to the agent; the rules are in Python. The plugin also lets ordinary client
-programs run without administrator privileges. A file imports only lower layers:
+programs run without administrator privileges. Each source file may import only the files listed after the next `>`:
 
     C:      plugin > statements | rewrites | logins > questions | privileges > adjustments | session
             > channel | words > server > mysqld

@@ -73,8 +73,8 @@ class ReportParser:
     def __init__(self, server: str, take_identity: Callable[[str], str], *, reads: bool) -> None:
         """Create a parser that turns one mysqld's plugin reports into audit events.
 
-        `server` identifies that mysqld, to make its connection IDs unique in the audit log. `reads` says whether
-        statements of the audit class `read` are recorded.
+        `server` identifies that mysqld, to make its connection IDs unique in the audit log. `take_identity` looks up
+        the user behind a token login. `reads` says whether statements of the audit class `read` are recorded.
         """
         self._server = server
         self._take_identity = take_identity
@@ -139,9 +139,10 @@ class ReportParser:
 
 
 def _also_reads(report: PluginReport) -> bool:
-    """Return whether a statement of another audit class, such as INSERT ... SELECT, must also be audited as a read.
+    """Return whether a statement that is not itself a query, such as a write, must also be audited as a read.
 
-    It must if it reads a table, or if its reported text is truncated and the missing part may read one.
+    It must if it reads a table, as INSERT ... SELECT does, or if its reported text is truncated and the missing part
+    may read one.
     """
     if report.name not in MAY_READ:
         return False

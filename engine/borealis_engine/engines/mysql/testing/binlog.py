@@ -18,7 +18,10 @@ def event(kind: int, body: bytes) -> bytes:
 def transaction(
     number: int, size: int = 200, *, at: int = 0, server: bytes = SERVER, has_statement: bool = False
 ) -> bytes:
-    """Return the events of a transaction, `size` bytes in all. `at` is the commit time in microseconds."""
+    """Return the binlog events of the transaction with the GTID `server`:`number`, `size` bytes in all.
+
+    `at` is the commit time in microseconds. `has_statement` flags the transaction as containing SQL text, as DDL does.
+    """
     head = struct.pack("<B16sQ9xQ", has_statement, server, number, number) + at.to_bytes(7, "little")
     first = event(binlog.GTID, head + b"\xfe" + size.to_bytes(8, "little") + bytes(8))
     return first + event(_ROWS, bytes([number % 256]) * (size - len(first) - binlog.EVENT_HEAD.size))

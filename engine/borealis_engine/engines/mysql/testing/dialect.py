@@ -1,4 +1,4 @@
-"""MySQL's driver and statements for the agent's tests. `testing.dialect.Dialect` describes each member."""
+"""The MySQL driver and SQL statements for the agent's tests. They implement `testing.dialect.Dialect`."""
 
 from collections.abc import Sequence
 from typing import Any, Final, Self

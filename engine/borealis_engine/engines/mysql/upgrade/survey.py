@@ -1,6 +1,6 @@
-"""Finds the accounts, transactions and definitions that a later series cannot take over.
+"""Finds the accounts, prepared transactions and schema objects that prevent a major upgrade of MySQL.
 
-mysqld checks the syntax of stored programs itself. It does not check these, or crashes on them.
+During an upgrade, mysqld checks the syntax of stored programs. It overlooks the problems found here, or crashes.
 """
 
 import re
@@ -35,7 +35,7 @@ _VIEWS: Final = "select table_schema, table_name from information_schema.views w
 
 
 async def list_blockers(sessions: Sessions, target: str) -> list[str]:
-    """Return what blocks an upgrade to the series `target`, each with its remedy."""
+    """Return the problems that block an upgrade to MySQL version `target`, such as 9.7, each with its remedy."""
     series = SERIES[target]
     blockers = list[str]()
     for plugin in series.removed_login_plugins:
@@ -55,7 +55,7 @@ async def list_blockers(sessions: Sessions, target: str) -> list[str]:
 
 
 async def list_notes(sessions: Sessions, target: str) -> list[str]:
-    """Return warnings about stored programs that may fail after an upgrade to the series `target`.
+    """Return warnings about stored programs that may fail after an upgrade to MySQL version `target`.
 
     They do not block the upgrade, because the types of a program's expressions are known only when it runs.
     """

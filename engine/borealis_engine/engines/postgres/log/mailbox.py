@@ -90,7 +90,10 @@ class Mailbox:
         asyncio.get_running_loop().remove_reader(self._state.doorbell_fd)
 
     def collect(self, end: Lsn, most: int) -> tuple[bytes, int]:
-        """Return up to `most` bytes of flushed WAL from `end` on, and the number of new commits (at least 1)."""
+        """Return up to `most` bytes of newly flushed WAL, and the number of new commits (at least 1).
+
+        Reading starts at `end`, the end of the WAL that the agent already has.
+        """
         with suppress(BlockingIOError):
             os.read(self._state.doorbell_fd, RINGS)
         buffer = ctypes.create_string_buffer(most)

@@ -1,6 +1,6 @@
 """The PostgreSQL-specific LD_PRELOAD library, loaded ahead of the generic one in `borealis_engine.instance.preload`.
 
-A file includes only lower layers, of which the last two are those of the other library:
+Each C file may include only the files listed after the next `>`. The last two groups belong to the generic library:
 
     answers | logins | slots | sequences | page_checksums | prepared_transactions > wal_cache
     > hint_bits | wal_level | mailbox | light_checkpoints | dba | write_protection

@@ -75,7 +75,11 @@ def parse_proxy_settings(text: bytes) -> ProxySettings:
 def render_files(
     settings: ProxySettings, *, listen: str, writer: str, system_roots: str, audited: bool = False
 ) -> dict[str, str]:
-    """Return PgBouncer's files by name. `listen` and `writer` are addresses, and `system_roots` is PEM."""
+    """Return the contents of PgBouncer's configuration files, by file name.
+
+    `listen` and `writer` are the addresses of this pod and of the writer. `system_roots` holds the system's CA
+    certificates as PEM. With `audited`, PgBouncer logs logins and logouts for the audit log.
+    """
     options = {
         **FIXED,
         "listen_addr": ",".join(listen_addresses(listen)),
@@ -107,6 +111,6 @@ def _number_peer(address: str) -> int:
 
 
 def _render_rules(settings: ProxySettings) -> str:
-    """Render PgBouncer's HBA file. It reserves the admin console, and the console's role, for the supervisor."""
+    """Render PgBouncer's HBA file. Only `borealis-proxy` itself may use the admin console or the proxy's own role."""
     barred = (f'host all "{role}" all reject' for role in (PROXY_ROLE, *settings.token_roles))
     return "\n".join((f"local pgbouncer {PROXY_ROLE} scram-sha-256", *barred, "host all all all scram-sha-256", ""))

@@ -1,7 +1,7 @@
 """Sends the logins at one proxy pod to the writer's agent, which adds them to its audit log.
 
-Invariants: no client waits for this. A batch is sent again until an agent confirms it. The queue is bounded, and a gap
-record counts the events that did not fit.
+Invariants: no client waits for its event to be sent. A batch is sent again until an agent confirms it. The queue is
+bounded, and the audit log records how many events were dropped.
 """
 
 import asyncio

@@ -1,8 +1,8 @@
 """Runs PgBouncer as a child process, writes its configuration, and controls it through its admin console.
 
-After a login at the writer has failed, or a pause has interrupted it, PgBouncer disconnects each client of that pool
-that begins a transaction, until a login succeeds (check_fast_fail, objects.c). So a planned pause picks a moment
-without logins, and after any pause the pools log in before a client needs them to.
+If a pool's attempt to connect to the writer fails, or PAUSE interrupts the attempt, PgBouncer disconnects each of the
+pool's clients that begins a transaction, until an attempt succeeds (check_fast_fail, objects.c). So a planned pause
+waits until no server connection is being opened, and after any pause the pools reconnect in advance.
 """
 
 import asyncio
@@ -128,7 +128,10 @@ class PgBouncer:
         await self._console.execute("RELOAD")
 
     async def pause(self, *, planned: bool) -> None:
-        """Block new transactions. Open ones continue, and all other connections to the writer are closed."""
+        """Block new transactions. Open ones continue, and all other connections to the writer are closed.
+
+        If the pause is `planned`, first wait briefly for server connections that are still logging in.
+        """
         if planned:
             await self._await_logins(LOGINS_S)
         self._process.signal(signal.SIGUSR1)  # the command PAUSE would block the console while a transaction is open

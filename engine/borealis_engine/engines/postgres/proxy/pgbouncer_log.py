@@ -25,7 +25,7 @@ _DEBUG: Final = re.compile(rb"\S+ \S+ \S+ \[\d+\] DEBUG ")
 
 
 class PgBouncerLog(LogReader):
-    """The log of one PgBouncer. `on_login` gets logins, failed logins and logouts, on this thread."""
+    """A thread that reads PgBouncer's log, and calls `on_login` for each login, failed login and logout."""
 
     def __init__(self, pipe: int, on_login: Callable[[LogEvent], object]) -> None:
         super().__init__(pipe, b"", lambda: None)

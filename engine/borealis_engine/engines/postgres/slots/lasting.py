@@ -62,8 +62,9 @@ def choose_slots(
 ) -> tuple[dict[str, StoredSlot], dict[str, str]]:
     """Decide which persisted logical slots a new writer loads. Return those, and the reason for each dropped slot.
 
-    `places` is the most slots that can be loaded. A slot appears in neither result if its creation was interrupted, or
-    if it belongs to the cluster from which this one was cloned or restored. Pure.
+    `inheritance` describes the WAL that the writer takes over. `places` is the maximum number of slots to load. A slot
+    appears in neither result if its creation was interrupted, or if it belongs to the cluster from which this one was
+    cloned or restored. Pure.
     """
     loaded = dict[str, StoredSlot]()
     dropped = dict[str, str]()
@@ -115,7 +116,10 @@ class LastingSlots:
         return Pin(name=f"replication slot {name}", lsn=lsn) if lsn else None
 
     def find_landing(self) -> Lsn:
-        """Return the LSN of a major upgrade's checkpoint if a slot's restart_lsn still precedes it, otherwise 0."""
+        """Return the LSN of the checkpoint written by a major upgrade, if a logical slot has yet to advance past it.
+
+        Return 0 if no slot's restart_lsn precedes that checkpoint, or if the slots are not loaded.
+        """
         return Lsn(max((slot.landing for slot in self.stored.values()), default=0) if self.is_loaded else 0)
 
     def list_inherited(self) -> tuple[str, ...]:
@@ -128,14 +132,17 @@ class LastingSlots:
         return tuple(sorted(name for name, slot in own.items() if slot.state.is_created and slot.needed_lsn >= lowest))
 
     def serve(self) -> AbstractAsyncContextManager[None]:
-        """Serve the preloaded library's requests to save or drop a slot while the context is active."""
+        """Handle PostgreSQL's requests to persist or drop a logical slot while the context is active.
+
+        The requests come from the Borealis library that is preloaded into the server.
+        """
         return serve_requests(self.library.socket, {"save": self._save, "drop": self._drop})
 
     async def read(self, connection: Session, replayed: Lsn, *, has_rows: bool = True) -> None:
         """Read the persisted logical slots on a replica, and keep checkpoints from deleting their pg_logical files.
 
         `replayed` is the replay LSN from before this call. Files from that LSN on are kept too, for slots that are
-        created later.
+        created later. If `has_rows` is False, the caller has found that no slot is persisted, so no query is run.
         """
         self.stored = await read_slots(connection) if has_rows else {}
         self._has_rows = bool(self.stored)

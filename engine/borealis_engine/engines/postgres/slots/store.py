@@ -42,7 +42,10 @@ class StoredSlot:
 
     @property
     def needed_lsn(self) -> Lsn:
-        """The oldest LSN that the slot needs from the volume, which is also its snapshot's LSN; 0 if it needs none."""
+        """The oldest LSN that the volume must retain for this slot; 0 if the slot needs no WAL.
+
+        The slot's stored logical decoding snapshot was taken at that LSN.
+        """
         restart_lsn = self.state.restart_lsn
         return Lsn(max(restart_lsn, self.landing)) if restart_lsn else restart_lsn
 

@@ -165,11 +165,12 @@ class Slots:
     async def take_over(self, inheritance: Inheritance, free: Callable[[], int | None], *, is_promoted: bool) -> None:
         """Load the persisted logical slots into a server that is becoming the writer. This cannot be undone.
 
-        `read_stored` must have read them. `free` returns how many more bytes of WAL the volume can store.
+        `read_stored` must have read the slots. `inheritance` describes the WAL that the server takes over. `free`
+        returns how many more bytes of WAL the volume can store.
 
-        If `is_promoted`, the server has already left recovery, and must not have any slot yet. Existing slots are
-        dropped here, and that would release the catalog_xmin with which the preloaded library protects old catalog
-        rows.
+        If `is_promoted`, the server has already left recovery, and must not have any slot yet. This call would drop
+        such a slot, and thereby release the catalog_xmin that keeps vacuum from removing catalog rows needed for
+        decoding.
         """
         self._free = free
         lasting = self.lasting

@@ -1,7 +1,7 @@
-"""Makes the page image of a Snapshot that the volume's configuration requests, with a second server (decision 137).
+"""Makes page images for Snapshots, using a temporary database server beside the materializer's own (decision 137).
 
-Invariant: the image stays pinned until the request is withdrawn. The operator withdraws it in the same configuration
-update that pins the image permanently.
+The operator requests each image in the volume's configuration. Invariant: the image stays pinned until the request is
+withdrawn. The operator withdraws it in the same configuration update that pins the image permanently.
 """
 
 import asyncio
@@ -34,7 +34,10 @@ FULL_S: Final = 120.0  # how long an attempt continues after a node has run out 
 
 
 class SnapshotImaging:
-    """Makes page images for Snapshots. `made` and `faults` are reset when the request is withdrawn."""
+    """Makes the page images that the operator requests for Snapshots.
+
+    `made` maps a request to the name of its image, and `faults` to its error, until the operator withdraws the request.
+    """
 
     def __init__(
         self,

@@ -19,7 +19,7 @@ SAMPLE_S: Final = 1.0
 
 
 async def sample_sessions(engine: SqlEngine, server: Server, history: LoadHistory) -> None:
-    """Add samples to the history while that is enabled, until cancelled.
+    """Sample the server's active sessions into `history` whenever sampling is enabled, until cancelled.
 
     The server may terminate the sampling session at any time, so an error only leaves a gap. A persistent error is
     reported as a fault.

@@ -63,7 +63,7 @@ class CollectedStatistics:
 
     @property
     def dangers(self) -> tuple[Danger, ...]:
-        """Return the warnings that the last run of each collection step has raised."""
+        """Return the current warnings about the database, as found by the latest collection of its statistics."""
         return tuple(danger for found in self._dangers.values() for danger in found)
 
     def note_dangers(self, step: CollectionStep, found: Sequence[Danger]) -> None:

@@ -20,7 +20,10 @@ _AS_GLOB: Final = str.maketrans("%_", "*?")
 
 
 class RelayAdmission:
-    """Decides for each client address whether relaying it would select the same account as a direct connection."""
+    """Decides which clients the old writer may forward to the new writer during a switchover.
+
+    Forwarding changes the client's apparent address, which must not make MySQL select a different account.
+    """
 
     def __init__(self, relay: str, fetch_patterns: Callable[[], Awaitable[Sequence[str] | None]]) -> None:
         """Create the check for clients that are relayed to the new writer from this pod's address, `relay`.
@@ -35,7 +38,10 @@ class RelayAdmission:
         self._verdicts = dict[str, bool]()  # by the client's address; reset when the patterns change
 
     async def admits(self, client: str) -> bool:
-        """Return whether a client may be relayed, by freshly fetched patterns. Concurrent callers share one fetch."""
+        """Return whether the client at address `client` would get the same account if forwarded to the new writer.
+
+        The host patterns of the writer's accounts are fetched anew. Concurrent callers share one fetch.
+        """
         arrived_at = time.monotonic()
         async with self._fetching:
             if self._asked_at <= arrived_at:

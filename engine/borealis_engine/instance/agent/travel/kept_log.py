@@ -21,11 +21,11 @@ class KeptLog:
         self.history: History = (EpochStart(epoch=Epoch(1), start=Lsn(self.end - len(self._log))),)
 
     def order(self) -> list[Member]:
-        """Return the single pseudo-member that stands for the manifest."""
+        """Return the only source of log: a placeholder `Member` for the page image's manifest, which embeds the log."""
         return [_MANIFEST]
 
     def demote(self, member: Member) -> None:
-        """Do nothing: there is no other member to fall back to."""
+        """Ignore the request to prefer another source of log, because the page image's manifest is the only source."""
 
     async def follow_log(self, member: Member, start: Lsn) -> Feeds:
         """Yield the log from `start` on, and then heartbeats."""

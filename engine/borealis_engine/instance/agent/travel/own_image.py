@@ -1,7 +1,7 @@
 """Makes a self-contained page image for a Snapshot, so that it no longer retains the volume's log (decision 137).
 
 Such an image is the database as a clean shutdown at the Snapshot's position has left it. It shares the blobs of older
-images, lies in no history, and has the few bytes of log that it needs in its manifest.
+images, belongs to no epoch, and has the few bytes of log that it needs in its manifest.
 """
 
 import time
@@ -40,7 +40,8 @@ async def make_own_image(
     """Publish a self-contained page image of the database as of `lsn`, for a Snapshot, and return its name.
 
     The image is assigned a log position higher than `above`, because storage nodes of release 0.3.0 refuse an image
-    whose position is below that of their newest one. Raise one of `restoration.FAILURES` on failure.
+    whose position is below that of their newest one. `tell` receives progress messages. Raise one of
+    `restoration.FAILURES` on failure.
     """
     on_full = partial(tell, NO_SPACE)
     async with (

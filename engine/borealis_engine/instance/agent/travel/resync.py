@@ -2,8 +2,9 @@
 
 The writer shuts its server down, and its data directory begins a new branch of the log, as in a backtrack.
 
-Invariant: after the shutdown this directory is the only complete copy. It is kept, and the switch is repeated, until
-the branch has begun or another writer has served. If the agent is killed meanwhile, its next process does that.
+Invariant: after the shutdown this directory is the only complete copy. It is kept, and the agent retries starting the
+branch, until that succeeds or another instance has served as the writer. An agent that is killed meanwhile resumes
+after its restart.
 """
 
 import asyncio
@@ -53,7 +54,7 @@ NO_SPACE: Final = (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Shutdown(JsonValue):
-    """The epoch and the LSNs at which the writer shut down. The record is stored next to its files."""
+    """The epoch and LSNs at which the writer shut down for a resynchronization, saved beside its data directory."""
 
     epoch: Epoch
     durable: Lsn
@@ -118,7 +119,10 @@ class Resync:
         self._report(None)
 
     async def serve(self, writing: Writing, explain_wait: Callable[[], str]) -> bool:
-        """Wait for a request and resynchronize, then return True. Return False if the leadership ends first."""
+        """Wait for a request, resynchronize the replicas, and return True. Return False if the leadership ends first.
+
+        `explain_wait` returns why the resynchronization cannot begin yet, or an empty string if it can.
+        """
         leadership = writing.leadership
         replica = self._attachment.replica
         began = time.monotonic()
@@ -145,7 +149,7 @@ class Resync:
         return False
 
     async def resume(self) -> bool:
-        """Complete the resynchronization during which the last process was killed. Return False if there was none."""
+        """Complete a resynchronization that a restart of the agent interrupted. Return False if there was none."""
         if not (kept := list_kept(self._setup.data)):
             return False
         log.warning("resuming the resynchronization of the replicas that an agent restart interrupted")
@@ -228,7 +232,7 @@ class Resync:
         )
 
     async def _begin_capture(self, changes: ChangedFiles, history: History) -> Capture:
-        """Return a capture of the writer's files that references only blobs which the volume still retains."""
+        """Prepare to make a page image of the writer's files, reusing only blobs that the volume still retains."""
         directory = changes.directory
         capture = await asyncio.to_thread(changes.begin_capture, directory.lazy_files(), self._attachment.images.keys)
         if directory.tree is not None and not directory.needs_image:  # no pin holds its image any more

@@ -22,7 +22,10 @@ CUTOVER_S: Final = 60.0  # the instance expects to be replaced within this time 
 
 
 class Departure:
-    """Handles requests to resign for an upgrade. `find_writing` returns the writer's state, or None on a reader."""
+    """Handles the operator's requests that the writer resign, so that a major upgrade can proceed.
+
+    The callback `find_writing` returns this instance's state as the writer, or None if it is a reader.
+    """
 
     def __init__(self, find_writing: Callable[[], Writing | None], on_change: Callable[[], None]) -> None:
         self.status: DepartureStatus | None = None  # the result of the last request; never reset

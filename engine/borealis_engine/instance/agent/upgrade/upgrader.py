@@ -93,7 +93,7 @@ class Upgrader:
 
     @property
     def where(self) -> tuple[int, Lsn]:
-        """Return the upgrader's epoch and durable LSN during the cut-over, and zeros at other times."""
+        """Return the upgrader's epoch and durable LSN while it leads the volume, and zeros at other times."""
         return (self._leadership.epoch, self._leadership.durable) if self._leadership else (0, Lsn(0))
 
     def configure(self, config: VolumeConfig) -> VolumeConfig:
@@ -104,7 +104,10 @@ class Upgrader:
         return kept
 
     def want_cutover(self, request: CutoverRequest) -> bool:
-        """Start the cut-over. Return False if the request is for another attempt, or this attempt is not ready."""
+        """Start the final phase of the upgrade, which switches the volume to the other major version.
+
+        Return False if `request` is for a different upgrade attempt, or if this one is still preparing or has failed.
+        """
         if request.attempt != self._status.attempt or self._status.stage in (
             UpgraderStage.PREPARING,
             UpgraderStage.FAILED,
@@ -186,7 +189,10 @@ class Upgrader:
         return await stack.enter_async_context(aclosing(self.attachment.images.open_stream()))
 
     async def _convert(self, stack: AsyncExitStack, upgrade: MajorUpgrade, point: Point, epoch: Epoch) -> Restored:
-        """Recover the database to `point` and convert it to the new version. The files exist until `stack` closes."""
+        """Recover the database to `point` and convert it to the new version. The files exist until `stack` closes.
+
+        `epoch` is the epoch in which the new version's log begins, or 0 for a dry run.
+        """
         setup = self._setup
         work = self._setup.fresh("upgrade")
         origin = await stack.enter_async_context(self._open_origin(point))
@@ -220,9 +226,9 @@ class Upgrader:
 
     @asynccontextmanager
     async def _switch(self, prepared: Restored) -> AsyncIterator[Leadership]:
-        """Wait for the operator's cut-over request, and lead the volume during the block.
+        """Wait for the operator's request to switch major versions, and lead the volume during the block.
 
-        Afterwards hold another election to verify that the new branch is part of the volume's history.
+        Afterwards hold another election to verify that the log branch begun in the block is in the volume's history.
         """
         self._report(stage=UpgraderStage.READY, message="")
         await self._asked.wait()
@@ -266,7 +272,10 @@ class Upgrader:
 
 
 def explain_failure(error: Exception) -> str:
-    """Return why an attempt failed. Quote a server that did not start, because its log is deleted with the pod."""
+    """Return the error message for a failed major upgrade.
+
+    If a database server failed to start, include the end of its log, which would otherwise be lost with the pod.
+    """
     reason = str(error) or type(error).__name__
     if isinstance(error, StartFailed) and error.log_tail not in reason:
         return f"{reason}: {error.log_tail[:LONGEST_TAIL]}"
@@ -274,9 +283,10 @@ def explain_failure(error: Exception) -> str:
 
 
 async def unless_pages_lost(lost: asyncio.Event, work: Coroutine[Any, Any, Converted]) -> Converted:
-    """Run a conversion. Cancel it and raise ImageNotMade as soon as `lost` is set.
+    """Run `work`, the conversion of a data directory. Cancel it and raise ImageNotMade if spilled pages are lost.
 
-    The cache halts only the old version's server. The new mysqld may hang after a failed read instead of exiting.
+    The disk cache sets `lost` in that case, but stops only the old version's server. The new version's mysqld may hang
+    after a failed read instead of exiting.
     """
     converting = asyncio.create_task(work)
     await race(converting, asyncio.create_task(lost.wait()))

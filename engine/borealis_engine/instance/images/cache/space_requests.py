@@ -1,6 +1,7 @@
-"""The socket on which the processes of a database server report and wait for space on the disk (preload/disk_space.c).
+"""The unix socket on which a database server's processes ask the agent for disk space, or report on their use of it.
 
-A connection has one request. It may bring the descriptor of the file that the process is writing.
+The client is preload/disk_space.c. Each connection carries one request, which may include the descriptor of the file
+that the process is writing.
 """
 
 import asyncio

@@ -35,7 +35,7 @@ class LazyFiles:
         return 0
 
     def is_present(self, path: Path, extent: int, pages: int) -> bool:
-        """Return whether some pages of an extent are on the disk now."""
+        """Return whether all pages that the bitmap `pages` selects in a file's extent are on the local disk."""
         return True
 
     def list_deleted(self) -> frozenset[str] | None:
@@ -50,10 +50,16 @@ class LazyFiles:
         return {}
 
     def create_files(self, paths: Collection[str] | None) -> None:
-        """Create the on-demand files among `paths` that do not exist yet; all of them if `paths` is None."""
+        """Create those of the page image's files in `paths` whose creation was deferred until their first access.
+
+        If `paths` is None, create all such files. This base class defers none, and so does nothing.
+        """
 
     def read(self, path: Path, extent: int, pages: int) -> list[tuple[int, bytes]]:
-        """Read pages of an extent. Return the offset and the bytes of each contiguous run, up to the file's end."""
+        """Read the pages that the bitmap `pages` selects in a file's extent.
+
+        Return the offset and the bytes of each contiguous run of pages, up to the file's end.
+        """
         with path.open("rb", buffering=0) as file:
             return read_runs(file.fileno(), extent, pages)
 
@@ -62,7 +68,7 @@ COMPLETE: Final = LazyFiles()
 
 
 class CachedFiles(LazyFiles):
-    """Gives worker threads access to files with missing pages, which `faults` fetches on the event loop."""
+    """Lets worker threads read files with missing pages, which the event loop fetches from the storage nodes."""
 
     def __init__(self, faults: PageFaults) -> None:
         self._faults = faults
@@ -88,27 +94,36 @@ class CachedFiles(LazyFiles):
         return missing & ~self._faults.sources.spilled.pages_of((file, extent))
 
     def is_present(self, path: Path, extent: int, pages: int) -> bool:
-        """Return whether none of the pages is missing."""
+        """Return whether all pages that the bitmap `pages` selects in a file's extent are on the local disk."""
         return not pages & ~self._faults.map.present(os.stat(path).st_ino, extent)
 
     def list_deleted(self) -> frozenset[str] | None:
-        """Return the files that the server has deleted, or None if no files are being created on demand."""
+        """Return the paths of the page image's files that the server has deleted from the data directory.
+
+        Deletions are tracked only while the image's files are created on first access. Otherwise return None.
+        """
         deferred = self._faults.deferred
         return frozenset(deferred.deleted) if deferred.is_active else None
 
     def take_created(self) -> Mapping[str, tuple[int, int]]:
-        """Return the files that were created since the last call."""
+        """Return the inode and initial size of each file that was created on first access since the last call."""
         return self._faults.deferred.take_created()
 
     def create_files(self, paths: Collection[str] | None) -> None:
-        """Have the event loop create files. Raise BlobUnavailable, ManifestMalformed or OSError if that fails."""
+        """Create those of the page image's files in `paths` whose creation was deferred; all if `paths` is None.
+
+        The work runs on the event loop. Raise BlobUnavailable, ManifestMalformed or OSError if it fails.
+        """
         deferred = self._faults.deferred
         if deferred.is_active:
             creating = deferred.create_all() if paths is None else deferred.create(paths)
             asyncio.run_coroutine_threadsafe(creating, self._loop).result()
 
     def read(self, path: Path, extent: int, pages: int) -> list[tuple[int, bytes]]:
-        """Read pages, fetching missing ones without storing them. Raise BlobUnavailable or ManifestMalformed."""
+        """Read the pages that the bitmap `pages` selects in an extent, as (offset, bytes) for each contiguous run.
+
+        Missing pages are fetched, but not stored on disk. Raise BlobUnavailable or ManifestMalformed if that fails.
+        """
         files = self._faults.files
         evictions = files.evictions
         with open(path, "rb", buffering=0) as opened:

@@ -1,4 +1,4 @@
-"""The files that are in the map of missing pages.
+"""Registers data files in the shared memory map that tells the server which pages are missing from its disk.
 
 Invariant: a file's inode number is not reused while the file is in the map. The agent ensures that by holding a hard
 link to the file, or a descriptor if it is unlinked. So the server may freely rename, replace or delete the file: its
@@ -75,7 +75,10 @@ Wanted: TypeAlias = Mapping[Extent, int]  # pages as bits
 
 
 class TrackedFiles:
-    """The tracked files of one data directory. The methods that change them block, and need `lock`."""
+    """The files of one data directory whose pages the disk cache may fetch and evict.
+
+    Methods that modify the set do blocking I/O, and their caller must hold `lock`.
+    """
 
     def __init__(self, missing: MissingPages, files: Iterable[TrackedFile] = ()) -> None:
         self.map = missing
@@ -87,13 +90,13 @@ class TrackedFiles:
         return iter(list(self.by_inode.values()))
 
     def missing(self, file: TrackedFile, extent: int) -> int:
-        """Return the pages of an extent that are neither on the disk nor being written. Threads may call it."""
+        """Return the bitmap of an extent's pages that are neither on the disk nor being written. Thread-safe."""
         return 0 if file.is_forgotten else self.map.unclaimed(file.inode, extent)
 
     def track(self, path: str, *, is_absent: bool = False) -> TrackedFile:
-        """Track the file that is currently at `path`. With `is_absent`, it is new and all its pages are missing.
+        """Register the file at `path` with the disk cache. With `is_absent`, it is new and all its pages are missing.
 
-        Raise FileNotFoundError if there is none.
+        Raise FileNotFoundError if the file does not exist.
         """
         link = f"{self.map.data}/{FOLDER}/{secrets.token_hex(8)}"
         os.link(f"{self.map.data}/{path}", link)
@@ -108,8 +111,8 @@ class TrackedFiles:
     def create(self, path: str, size: int) -> TrackedFile:
         """Create a sparse file of `size` bytes, owned by the server's user, and mark all its pages as missing.
 
-        The server may be running, so the file is linked at `path` only after it is in the map. This runs on the event
-        loop without `lock`, so a directory scan cannot see it in between and mistake it for a deleted file.
+        The server may be running, so the file is linked at `path` only after its pages are marked. This runs on the
+        event loop without `lock`, so a directory scan cannot see it in between and mistake it for a deleted file.
         """
         link = f"{self.map.data}/{FOLDER}/{secrets.token_hex(8)}"
         owner = os.stat(self.map.data)
@@ -167,7 +170,7 @@ class TrackedFiles:
         return evicted
 
     def forget(self, files: Iterable[TrackedFile]) -> None:
-        """Remove files from the map. Each must have no missing pages, or be deleted and closed."""
+        """Stop tracking the missing pages of `files`. Each must have no missing pages, or be deleted and closed."""
         for file in files:
             file.is_forgotten = True
             self.map.remove(file.inode)

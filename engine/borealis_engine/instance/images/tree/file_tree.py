@@ -80,7 +80,7 @@ class FileTree(ABC):
         return self.nodes.decryptor is not None
 
     def chunk_cipher(self, path: str, extent: int, layer: Layer) -> ChunkCipher:
-        """Return the function that decrypts a layer's chunks; the identity for an unencrypted image."""
+        """Return the function that decrypts the compressed pages of `layer`; a no-op if the image is not encrypted."""
         decryptor = self.nodes.decryptor
         return partial(decryptor.open_chunk, layer.piece.blob, path, extent) if decryptor else keep_plain
 
@@ -105,10 +105,13 @@ class TreeEditor(Protocol):
     format: int  # of that tree
 
     def list_sparse(self) -> Mapping[str, BlobUse]:
-        """Return the previous image's candidates for compaction, including all its small or half-empty blobs."""
+        """Return the previous page image's blobs that may need compaction, including all small or half-empty ones."""
 
     def vacate(self, blobs: frozenset[str]) -> Mapping[str, Collection[int]]:
-        """Start compacting `blobs`. Return the extents, by file, that `put_file` must rewrite to empty them."""
+        """Start compacting `blobs`. Return, by file, the extents that still have pages in those blobs.
+
+        The caller must store these extents elsewhere, and record their new locations with `put_file`.
+        """
 
     def put_file(self, path: str, size: int, extents: Mapping[int, Extent]) -> None:
         """Add or change a file, at most once per edit. `extents` must contain every new, changed or resized extent."""
@@ -117,11 +120,11 @@ class TreeEditor(Protocol):
         """Remove files, ignoring those that the previous tree does not have."""
 
     def finish(self, directories: frozenset[str]) -> EditedTree:
-        """Write the rest of the tree, and complete the last blob."""
+        """Write the rest of the new page image's file tree, with its `directories`, and complete the last blob."""
 
 
 def list_keys(sizes: Mapping[str, int]) -> Iterator[ExtentKey]:
-    """Yield all extents of some files, in the order in which a capture writes them."""
+    """Yield (path, extent number) for each extent of the files in `sizes`, in the order written to a page image."""
     for path in sorted(sizes):
         yield from ((path, number) for number in range(count_extents(sizes[path])))
 

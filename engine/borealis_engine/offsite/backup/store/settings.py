@@ -35,7 +35,7 @@ CONNECTION: Final = {  # the parts of Azure's connection string
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoreSettings:
-    """The settings of one store."""
+    """The settings for connecting to one object store: credentials, endpoint, HTTP client options and retries."""
 
     config: Mapping[str, str]  # of the store itself: credentials, region, endpoint
     client: Mapping[str, str]  # of the HTTP client

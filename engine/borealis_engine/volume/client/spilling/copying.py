@@ -44,7 +44,11 @@ class Copier:
         self._usual_s = 0.0  # moving average of the duration of an upload
 
     async def store(self, blob: str, data: bytes, *, for_replay: bool) -> None:
-        """Store a first copy, and a second one if a node accepts it immediately. Raise as `SpillClient.put` does."""
+        """Upload a blob of spilled pages to one storage node, and to a second if one accepts it immediately.
+
+        `for_replay` tells the node that log replay is waiting, rather than a statement that could fail instead. Raise
+        SpillRefused if the nodes refuse the first copy, or BlobUnavailable if none is reachable.
+        """
         with self._note_upload(blob):
             if not self._ledger.list_dependable(blob):
                 await self._store_first(blob, data, for_replay=for_replay)
@@ -104,7 +108,10 @@ class Copier:
             await backoff.wait()
 
     async def _add_copy(self, blob: str, data: bytes, errors: dict[str, NetError], *, for_replay: bool = False) -> bool:
-        """Try the nodes that lack a blob until one stores it. Failures are recorded in `errors`, by node name."""
+        """Try the nodes that lack a blob until one stores it. Failures are recorded in `errors`, by node name.
+
+        `for_replay` tells the node that log replay is waiting, rather than a statement that could fail instead.
+        """
         ledger = self._ledger
         spare = bool(ledger.list_dependable(blob))
         request = BeginSpill(lease=ledger.lease, blob=blob, size=len(data), spare=spare, for_replay=for_replay)

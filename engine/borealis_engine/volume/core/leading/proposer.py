@@ -62,7 +62,9 @@ class Proposer(ProposerState):
         the current leader is about to resign. `backtrack` marks the new epoch as one that rewinds the database.
 
         Neither `owner` nor the encryption `salt` may have been used before. One salt suffices for all election rounds,
-        because this object writes log in at most one epoch. It stops once a configuration forbids its role (`office`).
+        because this object writes log in at most one epoch. `office` says whether the leader will write log, copy
+        another region's log, or only fence the old leader. The proposer stops once a volume configuration forbids that.
+        `spared` sets how many recent entries survive a pruning of the epoch history.
         """
         self.config = config
         self._backtrack = backtrack
@@ -166,7 +168,7 @@ class Proposer(ProposerState):
     def append_wal(self, lsn: Lsn, data: bytes, now: float) -> None:
         """Encrypt log from the database server, and send it to the members.
 
-        Raise Misuse if the leadership is not established, or if `lsn` is not the current end of the log.
+        Raise Misuse if the election has not finished, or if `lsn` is not the current end of the log.
         """
         if self._leader is None or not self._leader.history:
             raise Misuse("log was offered before the election")
@@ -174,7 +176,7 @@ class Proposer(ProposerState):
             self._leader.append_wal(lsn, self._cipher.crypt(self._leader.history, lsn, data), now)
 
     def lend(self) -> LentLeader | None:
-        """Hand the leader's state to the native library. `take_back` must be called before any other input.
+        """Hand the leader's state to the C fast path. `take_back` must be called before any other event is processed.
 
         Return None if the fast path cannot be used now (see `leader_fastpath`).
         """
@@ -183,14 +185,18 @@ class Proposer(ProposerState):
         return leader_fastpath.lend(self._leader)
 
     def take_back(self, progress: LeaderProgress, now: float) -> None:
-        """Apply the native library's progress. Raise SafetyViolated if it breaks the protocol's rules."""
+        """Update the leader's state with the appends and acknowledgements that the C fast path has handled.
+
+        Raise SafetyViolated if they break the protocol's rules.
+        """
         if self._leader is not None:
             leader_fastpath.take_back(self._leader, progress, now)
 
     def retain(self, plan: Retention) -> None:
         """Let the members drop the log and the images that `plan` (core.retention) does not keep.
 
-        Raise Misuse if the leadership is not established, or if the floor lies above the durable LSN.
+        Raise Misuse if no write quorum has entered this leader's epoch yet, or if the plan's retention floor lies above
+        the durable LSN.
         """
         if self._leader is None or not self._established or plan.floor > self._leader.durable:
             raise Misuse(f"cannot drop log below {plan.floor}: the durable LSN is {self.durable}")
@@ -198,7 +204,7 @@ class Proposer(ProposerState):
             self._leader.retention.follow(plan, self._leader.electorate.peers)
 
     def image_made(self, image: str, extent: fx.ImageExtent, now: float, *, salt: str = "", key_id: str = "") -> None:
-        """Record that the initial page image was created locally, after `NeedImage`. The shell uploads it.
+        """Record that the caller has created the initial page image, as `NeedImage` asked. The caller also uploads it.
 
         `salt` and `key_id` identify the encryption key of the log that is embedded in the image (epoch 1). Raise Misuse
         if `key_id` is not the volume's data key.
@@ -237,7 +243,7 @@ class Proposer(ProposerState):
     def configure(self, config: VolumeConfig) -> None:
         """Adopt a newer configuration and continue under it. No election is needed.
 
-        Members that it no longer names are forgotten; the shell connects to new ones. The durable LSN never falls, and
+        Members that it no longer names are forgotten; the caller connects to new ones. The durable LSN never falls, and
         from now on only the quorums of the new configuration advance it. All members are notified of the configuration,
         because each may be the last to learn it.
         """
@@ -276,9 +282,10 @@ class Proposer(ProposerState):
         self._conclude(self._leader, now)
 
     def announce(self, *, to_all: bool = False) -> None:
-        """Send the durable LSN to members that have not received it with an append.
+        """Send the durable LSN to the members that have not received it with an append.
 
-        Call this at `announce_at`; `tick` also sends it.
+        Without `to_all`, only members that stream log to readers get it. Call this at the time given by the property
+        `announce_at`; `tick` also sends the LSN.
         """
         if self._leader is not None and not self._over:
             self._leader.announce(to_all=to_all)
@@ -356,7 +363,7 @@ class Proposer(ProposerState):
         return extend(history, self._office.name_origin(entry, history))
 
     def _heed_office(self) -> None:
-        """Stop leading if the region has changed between primary and secondary, and needs another kind of leader.
+        """Stop leading if the region's role has changed: a writer leads a primary's volume, a gateway a secondary's.
 
         Such a change increments the configuration's generation, so no quorum accepts a leader that has missed it.
         """
@@ -381,7 +388,7 @@ class Proposer(ProposerState):
         self._conclude(leader, now)
 
     def _conclude(self, leader: Leader, now: float) -> None:
-        """Handle a leader that has been deposed: stop permanently if it was established, or else retry the election."""
+        """If `leader` was deposed, retry the election, or stop for good if a write quorum had entered its epoch."""
         self._established = self._established or leader.durable != NOWHERE
         if leader.deposed is None or self._over or self._leader is None:
             return

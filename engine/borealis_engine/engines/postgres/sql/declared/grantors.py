@@ -79,9 +79,9 @@ async def restore_grantors(connection: Session, master: str) -> None:
 async def repair_earlier_upgrade(connection: Session, master: str) -> None:
     """Make role memberships revocable again in a cluster whose major upgrade was run by Borealis 0.3.0. Idempotent.
 
-    After such an upgrade, REVOKE had no effect, but 0.3.0 still stopped tracking the membership. So all memberships of
-    managed roles in the databases' group roles are tracked again here. The next reconciliation then revokes those that
-    are not declared.
+    After such an upgrade, REVOKE had no effect, but 0.3.0 still deleted its record of having granted the membership. So
+    for each role that a DatabaseRole resource manages, all memberships in the databases' group roles are recorded
+    again. The next reconciliation revokes those that the resource does not list.
     """
     if not has_grant_options(connection):
         return

@@ -96,7 +96,7 @@ async def dismiss(home: MasterSession, name: str, group: str) -> None:
 async def surrender_objects(home: MasterSession, name: str, group: str, field: str) -> None:
     """Transfer role `name`'s objects to the role `group`, in the database that `group` owns.
 
-    Raise SpecInvalid if an object could not be transferred.
+    Raise SpecInvalid if an object could not be transferred. The message names the spec field `field`.
     """
     for database in await _list_databases(home, group):
         async with home.enter(database, field) as inside:

@@ -1,4 +1,4 @@
-"""Grants privileges on a database's existing and future objects to the group roles of its access levels."""
+"""Grants privileges on a database's existing and future objects to its group roles, such as that for read access."""
 
 from collections.abc import Mapping
 from functools import partial
@@ -76,7 +76,10 @@ _DEFAULTS: Final = """
 
 
 async def keep_privileges(inside: MasterSession, database: str, access: Access) -> None:
-    """Grant a group its missing privileges in the session's database. Raise SpecInvalid if some remain missing."""
+    """Grant any missing privileges to the group role that provides `access`, such as read access, to `database`.
+
+    The session `inside` is connected to that database. Raise SpecInvalid if some privileges remain missing.
+    """
     group = name_group(database, access)
     problems = [await _keep_kind(inside, group, kind, privileges) for kind, privileges in PRIVILEGES[access].items()]
     if problem := next(filter(None, problems), ""):

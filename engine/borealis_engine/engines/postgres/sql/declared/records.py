@@ -1,10 +1,10 @@
-"""Records in the database cluster what declarations have done, so that the record follows backtracks and restores.
+"""Records the changes that Database and DatabaseRole resources have made to PostgreSQL's roles.
 
-There are three kinds of `sql.records`:
+The records are stored inside PostgreSQL (`sql.records`), so backtracks and restores rewind them too. A record says:
 
-- A managed role has a record that lists the memberships that declarations have granted. 0.3.0 reads and writes it too.
-- A record for a role and an owning group says that the role may own objects on behalf of that group. 0.3.0 ignores it.
-- Another such record says that the role is a member only because it owned the database before its adoption.
+- which memberships a DatabaseRole has granted to its role. Borealis 0.3.0 also reads and writes this kind;
+- that a role may have objects of its own in a database that a group role owns. Borealis 0.3.0 ignores this kind; or
+- that a role belongs to such a group only because it owned the database before a Database resource took it over.
 """
 
 import json
@@ -25,7 +25,7 @@ _GRANTED: Final = "borealis"  # the key of a managed role's record
 
 
 async def read_granted(connection: Session, name: str) -> set[str] | None:
-    """Return the memberships that declarations have granted to a role; None unless the role is managed."""
+    """Return the group roles that a DatabaseRole resource has granted to role `name`; None if none manages the role."""
     found = await _read(connection, Subject.ROLE, name)
     return set(json.loads(found[0].value)) if found else None
 
@@ -70,7 +70,7 @@ async def is_former_owner(connection: Session, name: str, group: str) -> bool:
 
 
 async def note_former_owner(connection: Session, name: str, group: str) -> None:
-    """Record that role `name` was made a member of `group` because it owned the database that `group` took over."""
+    """Record that role `name` was made a member of the role `group`, which replaced it as the owner of a database."""
     await put_record(connection, CatalogRecord(Subject.FORMER_OWNER, group, "", await _require_oid(connection, name)))
 
 
