@@ -53,7 +53,7 @@ class WrappedRing(Extensible):
 
     @classmethod
     def from_json(cls, text: str | bytes) -> "WrappedRing":
-        """Parse `to_json`; TypeError or ValueError on anything else."""
+        """Parse the output of `to_json`. Raise TypeError or ValueError for anything else."""
         return parse_value(cls, json.loads(text))
 
 

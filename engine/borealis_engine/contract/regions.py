@@ -98,7 +98,8 @@ class Handover(JsonValue):
 class GlobalConfig(JsonValue):
     """A cluster's role and peers in a global database.
 
-    A change of role, a handover or a rebuild increments the generation of the volume's configuration.
+    A change of role, a switchover between regions (`handover`) or a rebuild of the volume increments the generation of
+    the volume's configuration.
     """
 
     region: str
@@ -130,7 +131,7 @@ class GlobalConfig(JsonValue):
         return self.handover is not None and not self.handover.to
 
     def find_peer(self, name: str) -> PeerRegion | None:
-        """Return the peer of that name; None if there is none."""
+        """Return the other region of the global database that has this name; None if there is none."""
         return next((peer for peer in self.peers if peer.name == name), None)
 
 

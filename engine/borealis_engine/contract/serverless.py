@@ -40,7 +40,8 @@ class PauseState(StrEnum):
 class PauseOrder(JsonValue):
     """Asks a serverless instance to pause or resume, by naming the state that it should enter.
 
-    An order to become ACTIVE means that another instance is the writer, so the recipient must not start an election.
+    A request to resume (the state ACTIVE) also means that another instance is the writer, so the recipient must not
+    start an election.
     """
 
     state: PauseState

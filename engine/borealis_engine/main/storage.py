@@ -106,7 +106,11 @@ def make_surface(storage: StorageNode) -> Surface:
 
 
 async def run(configuration: StorageConfiguration, lines: JsonLines) -> int:
-    """Serve until SIGTERM or SIGINT, or until a restart may repair the disk. Return the exit status."""
+    """Run the storage node until SIGTERM or SIGINT, and return the exit status.
+
+    The node also exits, in order to be restarted, after a failure that a restart may resolve, as when a full disk has
+    free space again. `lines` is the log formatter, which is set up to add the node's epoch and LSN to each message.
+    """
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()
     for signum in (signal.SIGTERM, signal.SIGINT):

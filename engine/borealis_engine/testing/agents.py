@@ -118,7 +118,7 @@ class Agent:
             return reply.status
 
     async def apply(self, spec: DatabaseSpec) -> int:
-        """PUT the database specification and return the HTTP status."""
+        """Send the agent the master user, databases and extensions to set up. Return the HTTP status."""
         return await self.put(names.DATABASE, spec.to_json())
 
     async def put(self, path: str, body: str) -> int:
@@ -188,7 +188,7 @@ class Agent:
         return found
 
     def server_pid(self) -> int:
-        """Return the process id of the server's first process, whose parent is the agent."""
+        """Return the ID of the database server's main process (postmaster or mysqld), a child of the agent."""
         (found,) = self.first_pids()
         return found
 

@@ -23,7 +23,7 @@ DEADLINE_S = 10.0
 
 @dataclass(slots=True)
 class ControlPod:
-    """A fake pod with a control server and a probe server, and the client certificates for calling it."""
+    """A fake pod with the HTTP servers for operator commands and health probes, and client certificates for them."""
 
     host: str
     folders: dict[str, Path]

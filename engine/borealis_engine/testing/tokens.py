@@ -69,7 +69,7 @@ class OidcServer:
 
 @asynccontextmanager
 async def run_oidc_server(tls: ssl.SSLContext | None = None) -> AsyncIterator[OidcServer]:
-    """Run an issuer for the time of the block."""
+    """Run a fake OpenID Connect token issuer on loopback while the context is active."""
     issuer = OidcServer()
     app = web.Application()
     app.add_routes([web.get(path, issuer.answer) for path in ("/.well-known/openid-configuration", "/keys")])

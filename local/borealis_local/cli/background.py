@@ -1,4 +1,4 @@
-"""Start and stop of the supervisor process."""
+"""Starts and stops the supervisor: the background process that runs local mode's API server and pods."""
 
 import fcntl
 import os
@@ -30,7 +30,8 @@ _children: "dict[int, subprocess.Popen[bytes]]" = {}  # supervisors that this pr
 def start(state: State, *, operator: bool) -> ApiClient:
     """Start local mode's background process unless it is running, and return a client once its API server answers.
 
-    If the API server does not answer in time, raise CommandError with the last lines of the process's log.
+    `operator` says whether the process also runs the Borealis operator. If the API server does not answer in time,
+    raise CommandError with the last lines of the process's log.
     """
     require_linux()
     state.prepare()

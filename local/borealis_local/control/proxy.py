@@ -53,7 +53,10 @@ def service_endpoints(
 
 
 def find_relaying(clusters: Sequence[Object], pods: Sequence[Object]) -> set[str]:
-    """Return the IP of each cluster's previous writer, if the last change of writer was a planned switchover."""
+    """Return the IP of each cluster's previous writer, if the last change of writer was a planned switchover.
+
+    Such an instance forwards its clients to the new writer, so their connections must stay open.
+    """
     old = set[tuple[str, str]]()
     for cluster in clusters:
         last = (cluster.get("status") or {}).get("lastFailover") or {}

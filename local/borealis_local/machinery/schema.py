@@ -1,6 +1,6 @@
 """Structural schemas of CRDs: prune unknown fields, fill in defaults, validate.
 
-Causes have Kubernetes' own words and reasons, so that messages are the same as on a real cluster.
+Validation errors use the wording and reason codes of Kubernetes, so that messages are the same as on a real cluster.
 """
 
 import copy
@@ -69,7 +69,10 @@ def default(value: Any, schema: Schema) -> Any:
 
 
 def validate(value: Any, schema: Schema, path: str = "", *, root: bool = False) -> list[Cause]:
-    """Validate a value against a schema, and return a `Cause` for each violation."""
+    """Validate a value against an OpenAPI schema, and return an error (`Cause`) for each violation.
+
+    `path` is the value's field path for messages. `root` means that the value is a whole Kubernetes object.
+    """
     if value is None and schema.get("nullable"):
         return []
     wrong_type = _type_cause(value, schema, path)

@@ -50,7 +50,11 @@ def expand(text: str, env: Mapping[str, str]) -> str:
 def container_command(
     container: Object, pod: Object, *, base: Mapping[str, str], lookup: Lookup, paths: MountPathRewriter
 ) -> Command:
-    """Return the command of a container; PodError if its image, command or variables cannot be resolved."""
+    """Return a container's command line and environment, or raise PodError if they or its image cannot be resolved.
+
+    The container's variables are added to those in `base`. `lookup` fetches a Secret or ConfigMap, and `paths`
+    translates mount paths to paths on the host.
+    """
     if container.get("image", IMAGE).partition(":")[0] != IMAGE:
         why = f"local mode pulls no images; it runs this machine's programs under the image name {IMAGE}"
         raise _not_pulled(str(container["image"]), why)
@@ -78,7 +82,10 @@ def _not_pulled(image: str, why: str) -> PodError:
 
 
 def container_variables(container: Object, pod: Object, *, lookup: Lookup, paths: MountPathRewriter) -> dict[str, str]:
-    """Return the variables that the container's description defines, in their order."""
+    """Return the environment variables from a container's `envFrom` and `env`, in the order of their definition.
+
+    `lookup` fetches a Secret or ConfigMap, and `paths` translates mount paths to paths on the host.
+    """
     env: dict[str, str] = {}
     for source in container.get("envFrom", ()):
         env |= _all_of(source, lookup)

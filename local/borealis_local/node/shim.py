@@ -91,7 +91,10 @@ def kill_all() -> None:
 
 
 def supervise(main: int, wakeup: int) -> int:
-    """Wait until the main process exits or the kubelet requests a kill. Return the container's exit code."""
+    """Wait until the main process exits or the kubelet requests a kill. Return the container's exit code.
+
+    `main` is the ID of the container's main process. The file descriptor `wakeup` becomes readable on a signal.
+    """
     waiting = [0, wakeup]
     while True:
         ready, _, _ = select.select(waiting, [], [])

@@ -183,7 +183,7 @@ class PodWorker:
         self._sources = {key: store.get(key) for key in keys}
 
     async def _prepare_disks(self) -> list[disks.Disk]:
-        """Return the file systems that limit the pod's ephemeral volumes to the current capacity of their PVCs."""
+        """Prepare and return a file system for each of the pod's ephemeral volumes, to enforce its PVC's capacity."""
         prepared = []
         async with self._formatting:
             for volume in self.pod["spec"].get("volumes", ()):

@@ -55,7 +55,10 @@ class Store:
     """All objects of one local Kubernetes."""
 
     def __init__(self, path: Path | None = None, *, history: int = HISTORY) -> None:
-        """Open or create the store at `path`; without a path it exists in memory only."""
+        """Open or create the store at `path`; without a path it exists in memory only.
+
+        `history` is the number of recent changes that are kept, so that watches can resume.
+        """
         if path is not None:  # the file holds secrets; SQLite gives its other files the same mode
             os.close(os.open(path, os.O_RDWR | os.O_CREAT, 0o600))
             path.chmod(0o600)
@@ -119,7 +122,10 @@ class Store:
         return stored
 
     def delete(self, key: Key, last: Object | None = None) -> Object:
-        """Remove an object and return its last state, with the version of the deletion; KeyError if there is none."""
+        """Delete an object, and return its final state with a new resource version. Raise KeyError if it is absent.
+
+        If `last` is given, it is reported as the final state instead of the stored object.
+        """
         old = self._objects[key.group].pop((key.namespace, key.name))
         last = self._stamped(last or old)
         with self._transaction():

@@ -247,7 +247,10 @@ def abort(
 
 
 def _connect(doing: str, cluster: str, target: Target) -> ApiClient | None:
-    """Connect to Kubernetes, print the context in use, and return the client. Return None if `cluster` is empty."""
+    """Connect to Kubernetes, print the context in use, and return the client. Return None if `cluster` is empty.
+
+    `doing` names the action in the printed line, where it precedes "DBCluster <name>".
+    """
     if not cluster:
         return None
     client = target.connect()
@@ -259,7 +262,10 @@ def _connect(doing: str, cluster: str, target: Target) -> ApiClient | None:
 def _job(
     source: str, cluster: str, to: str, client: ApiClient | None, *, aside: bool = False, inside: str = ""
 ) -> Iterator[Importer]:
-    """Yield the importer for the given source and target, and show its progress."""
+    """Yield the importer from `source` into the DBCluster `cluster` or the server at the URI `to`, showing progress.
+
+    With `aside`, progress goes to stderr. `inside` is the URI at which pods reach the source, if that differs.
+    """
     with output.progress("connecting", aside=aside) as shown:
         origin = _source(source)
         _require_no_password(to, TO, ENV_TO)

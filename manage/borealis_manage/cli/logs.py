@@ -125,7 +125,11 @@ def logs(
 
 
 def _check_stored(which: str, *, both: bool, of_pods: bool) -> None:
-    """Reject the options that do not apply to logs in the object store."""
+    """Reject the options that do not apply to logs in the object store.
+
+    `which` is the user's selection of pods. `both` means that --audit and --exported were both given, and `of_pods`
+    that --follow or --previous was.
+    """
     if both:
         raise typer.BadParameter("leave out --audit or --exported: they are two logs")
     if of_pods:

@@ -76,7 +76,10 @@ def upgrade(
 
 
 def follow_upgrade(client: ApiClient, name: str, request: str, timeout: float) -> Object:
-    """Show the progress of a major upgrade, and return the DBCluster. If it fails, revert spec.engineVersion."""
+    """Show the progress of a major upgrade, and return the DBCluster. If it fails, revert spec.engineVersion.
+
+    `request` is the ID that `request_upgrade` has returned.
+    """
     try:
         return _follow(client, name, UPGRADE, request, timeout)
     except OperationFailed:

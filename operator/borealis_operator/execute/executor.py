@@ -240,7 +240,7 @@ class Executor:
 
 
 def stands_alone(action: do.Action) -> bool:
-    """Return whether the pass can continue if this action is rejected, as when a quota rejects a pod."""
+    """Return whether later actions may still run if the API server rejects this one, such as a pod over quota."""
     match action:
         case do.Create() | do.Apply() | do.Replace():
             return bool(action.manifest["kind"] != "ConfigMap")  # the rest of the pass relies on the volume's ConfigMap

@@ -129,7 +129,7 @@ def parse_options(argv: Sequence[str] | None) -> Options:
 
 
 async def serve(options: Options, catalogue: Catalogue) -> None:
-    """Serve the probes, wait for the API and for the Lease, then run the handlers until a signal."""
+    """Serve health probes, wait for the API server and the leader election, and reconcile until SIGTERM or SIGINT."""
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, os._exit, 0)  # while standing by; kopf takes the signals over later
@@ -168,7 +168,7 @@ async def wait_for_api(api: ApiServer, options: Options) -> None:
 
 
 async def lead(options: Options, catalogue: Catalogue, api: ApiServer, health: Health) -> None:
-    """Acquire the Lease, run the handlers, and release the Lease in the end."""
+    """Acquire the leader election Lease, run the operator's Kopf handlers, and release the Lease when they stop."""
     holder = f"{socket.gethostname()}_{uuid.uuid4().hex[:8]}"
     lease = Lease(kube=api, namespace=options.lease_namespace, name=options.lease_name, holder=holder)
     await lease.acquire()

@@ -38,7 +38,10 @@ T = TypeVar("T", ClusterSpec, StorageSpec)
 def with_last_known_good(
     cluster: Cluster, faults: Faults, objects: Objects, pods: Sequence[Pod], instances: Sequence[Instance]
 ) -> Cluster:
-    """Return the cluster with the last known good value in place of each field that `faults` name."""
+    """Return the cluster with each invalid spec field replaced by the value that its existing objects use.
+
+    `faults` are the validation errors, which name the invalid fields.
+    """
     if not faults:
         return cluster
 
@@ -120,7 +123,7 @@ def _placement_values(component: str, pod: Manifest | None) -> Iterator[Value]:
 
 
 def _backup_values(objects: Objects, pods: Sequence[Pod]) -> Iterator[Value]:
-    """Yield the backup settings of the live materializer pod."""
+    """Yield the running materializer's backup settings, as fallbacks for invalid backup fields in the spec."""
     made = (read_backup(objects.get(("Pod", pod.name)) or {}) for pod in pods if pod.component == MATERIALIZER)
     backup = next(filter(None, made), None)
     for field in (
@@ -146,6 +149,6 @@ def _log_values(pod: Manifest | None) -> Iterator[Value]:
 
 
 def _newest(objects: Objects, pods: Iterable[Pod]) -> Manifest | None:
-    """Return the live object of the newest pod; None if there is no pod."""
+    """Return the Kubernetes manifest of the most recently created of `pods`; None if there is no pod."""
     newest = max(pods, key=lambda pod: pod.created, default=None)
     return objects.get(("Pod", newest.name)) if newest else None

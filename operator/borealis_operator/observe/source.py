@@ -153,9 +153,9 @@ def _with_version(cluster: Cluster, origin: Origin, version: str, catalogue: Cat
 
 
 def _require_variant(cluster: Cluster, source: Raw) -> None:
-    """Raise ConfigInvalid if the source uses an image variant and the new cluster does not.
+    """Raise ConfigInvalid if the source of a clone or restore sets `imageVariant`, and the new cluster does not.
 
-    The data may need the variant's libraries.
+    That field selects a container image with additional libraries, which the data may need.
     """
     if (variant := source.get("imageVariant")) and not cluster.spec.image_variant:
         raise ConfigInvalid(VARIANT_FIELD, f"the source runs the variant {variant}", f"set it to {variant}")

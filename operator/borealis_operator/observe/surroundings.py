@@ -24,7 +24,10 @@ STALE_S: Final = 60.0  # a list whose refresh is overdue by more than this is no
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Surroundings:
-    """The Kubernetes nodes and StorageClasses at one time. `plan.facts.Facts` describes the fields."""
+    """The Kubernetes nodes and StorageClasses as last listed.
+
+    `storage_classes` is None if they are unknown. `error` says why the listing failed, if it did.
+    """
 
     nodes: tuple[Node, ...] = ()
     storage_classes: tuple[StorageClass, ...] | None = None

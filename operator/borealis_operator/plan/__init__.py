@@ -1,7 +1,8 @@
 """Pure planning functions that turn observed facts into actions. Time and randomness are passed in as facts.
 
-`assessment.assess` evaluates the whole cluster once, and `cluster.mode_choice` chooses the mode of the pass. The
-steps of `cluster.steps` then take actions, conditions and events from one package for each feature or component:
+`assessment.assess` evaluates the whole cluster once, and `cluster.mode_choice` chooses the mode of the pass, such as
+serving or paused. The steps of `cluster.steps` then take actions, conditions and events from one package for each
+feature or component. A package may import only those that follow it in this order:
 
 cluster > adoption | serverless | shutdown > major_upgrade | regions | rollout | snapshots
         > access > instances > storage > lifecycle

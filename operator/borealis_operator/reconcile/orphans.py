@@ -91,7 +91,10 @@ async def report_orphaned_backtrack(executor: Executor, raw: Raw, *, now: float)
 
 
 async def report_orphaned_declaration(kind: str, executor: Executor, raw: Raw, *, now: float) -> None:
-    """Update a Database or DatabaseRole if its DBCluster does not exist. May raise KubeError."""
+    """If the DBCluster of a Database or DatabaseRole does not exist, report that in the object's status.
+
+    If the object is being deleted, remove its finalizer instead. May raise KubeError.
+    """
     declaration = read_declaration(kind, raw)
     key = ClusterKey(namespace=raw["metadata"]["namespace"], name=declaration.cluster)
     try:

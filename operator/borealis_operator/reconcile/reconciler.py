@@ -1,7 +1,8 @@
 """`Reconciler.once(key)` runs one level-triggered pass over a DBCluster, and returns the delay until the next.
 
-A pass observes, assesses once, chooses a mode, plans, executes, and reports. It reads everything afresh but
-`plan.facts.Memory` and, in a large Kubernetes cluster, the nodes.
+A pass observes the cluster, assesses it once, chooses a mode such as serving or paused, plans and executes actions, and
+writes the statuses. Only two inputs come from earlier passes: the operator's in-memory records (`plan.facts.Memory`)
+and, in a large Kubernetes cluster, the cached list of nodes.
 """
 
 import asyncio
@@ -156,7 +157,7 @@ class Reconciler:
             raise
 
     def _read_gauges(self, key: ClusterKey, raw: Object) -> None:
-        """Update the gauges from the live status; an error there must not delay a failover."""
+        """Update a cluster's Prometheus gauges from its status. Errors are only logged, so they delay no failover."""
         try:
             metrics.CLUSTERS.read(key, raw)
         except Exception:
@@ -191,10 +192,12 @@ class Reconciler:
     async def _act(
         self, a: Assessment, mode: Mode, missing_source: SourceMissing | None, refusal: OperatorError | None = None
     ) -> float:
-        """Execute a reconcile pass in `mode`, and return the seconds until the next pass.
+        """Execute a reconcile pass in `mode`, such as serving or paused. Return the seconds until the next pass.
 
         If `mode` is a fallback because the API server rejected the writes of the preferred mode, `refusal` is that
         error.
+
+        `missing_source` is the error to report if the source of a clone or restore has disappeared.
         """
         match mode:
             case Deferred():
@@ -210,7 +213,7 @@ class Reconciler:
                 return await self._run_steps(p, missing_source)
 
     def _remember(self, p: Pass) -> None:
-        """Save the storage nodes' outage durations, the requested operations and the writer for later passes."""
+        """Remember for later passes how long storage nodes were down, the pending operations, and the writer's pod."""
         key = p.facts.cluster.key
         writer = p.facts.writer
         self._memories.keep_waits(key, p.storage.waited, now=self.clock())
@@ -253,7 +256,7 @@ class Reconciler:
         """Run a switchover, or the failover of a writer that has just stopped, if one is due.
 
         Return True if either was attempted, in which case the reconcile pass must do nothing else. If a major upgrade
-        is ready for its cut-over, ask the writer to stop instead, and return False.
+        is ready to switch to the new version, ask the writer to stop instead, and return False.
         """
         cluster = a.facts.cluster
         switchover = a.instances.switchover
@@ -271,9 +274,10 @@ class Reconciler:
         return True
 
     def _parse(self, raw: Object) -> tuple[Cluster, Faults]:
-        """Parse a DBCluster: strictly before it has had a writer, then without the fields that are wrong.
+        """Parse a DBCluster, and return it with the errors of its invalid fields.
 
-        The failover of a running cluster must not wait until its user has corrected a mistake.
+        Before the cluster has had a writer, an invalid field raises an error. Afterwards such fields are ignored,
+        because a failover must not wait until the user has corrected a mistake.
         """
         if section(raw, "status").get("epoch"):
             return parse_running(raw, self.catalogue)
@@ -293,7 +297,7 @@ class Reconciler:
         )
 
     async def _execute(self, cluster: Cluster, actions: Sequence[Action], now: float) -> OperatorError | None:
-        """Count and carry out actions, and remember which pod they ask to become the writer."""
+        """Execute actions and count them in the metrics. If one requests a pod's promotion, remember that pod."""
         for action in actions:
             metrics.ACTIONS.labels(type(action).__name__).inc()
             if isinstance(action, AskPromotion):

@@ -58,6 +58,7 @@ def render_upgrader_pod(
     """Return the upgrader pod, which changes the volume's major version.
 
     `cluster` has the target version and its container image. An upgrade gets the old binaries from `old_image`.
+    `request` has the pod's resources and scheduling constraints, and `position` its zone.
     """
     container, volumes = render_database_container(
         cluster, UPGRADER, "borealis-upgrader", config, position.zone, request.scratch

@@ -1,7 +1,8 @@
 """The status of a DBCluster as one frozen value.
 
 It contains the fields that programs read; the CRD describes each. Times are RFC 3339. Every field has a default,
-because a status may be empty, or from an older operator. Codes are text, because later releases add some.
+because a status may be empty, or from an older operator. Enumerated values are kept as strings, because later releases
+may add new ones.
 """
 
 from collections.abc import Mapping

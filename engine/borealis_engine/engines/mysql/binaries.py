@@ -37,7 +37,7 @@ class MysqlBinaries:
 
 
 def find_mysql(environment: Mapping[str, str]) -> MysqlBinaries:
-    """Return the programs of the series in BOREALIS_ENGINE_VERSION, or of any that Borealis supports.
+    """Locate MySQL of the major version in BOREALIS_ENGINE_VERSION or, if that is unset, of any supported version.
 
     Raise BinariesMissing if there are none; the message names MYSQL_BIN and the versions that were found.
     """

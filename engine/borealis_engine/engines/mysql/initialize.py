@@ -62,7 +62,10 @@ def make_image(binaries: MysqlBinaries, setup: InstanceSetup, parameters: Mappin
 def initialized(
     binaries: MysqlBinaries, setup: InstanceSetup, statements: str, created: Mapping[str, str]
 ) -> Iterator[Path]:
-    """Yield a new data directory in which `statements` have run, and delete it afterwards. This blocks."""
+    """Yield a new data directory in which `statements` have run, and delete it afterwards. This blocks.
+
+    `created` holds server parameters. Only those that must be set when a database is created are used.
+    """
     scratch = setup.fresh("initialize")
     data = scratch / "data"
     script = scratch / "first.sql"
@@ -83,7 +86,7 @@ def initialized(
 
 
 def _render_components(binaries: MysqlBinaries) -> str:
-    """Return the SQL that registers the release series' components, so that every later start loads them."""
+    """Return the SQL that registers the MySQL components needed by this major version, so that mysqld loads them."""
     return "".join(
         f"INSERT INTO mysql.component (component_group_id, component_urn) VALUES ({group}, 'file://{name}');\n"
         for group, name in enumerate(SERIES[binaries.major].components, 1)

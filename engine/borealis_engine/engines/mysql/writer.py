@@ -70,7 +70,7 @@ class MysqlWriter:
         """Do nothing: the binlog has been streaming to the volume since `MysqlPromotion.connect_writer`."""
 
     async def prove_writable(self) -> None:
-        """Commit a row with the epoch, verify that the commit waited for the volume, and then let users write."""
+        """Commit a test row, verify that the commit waited until the volume had stored it, and then let users write."""
         try:
             before = self._gate.end
             await unblocked(self._sessions, self._commit_epoch(), IN_THE_WAY)
@@ -102,7 +102,8 @@ class MysqlWriter:
     async def keep_checkpoints(self, members: Members, newest: Callable[[], HeldImage | None]) -> None:
         """While the volume is full, commit a dummy row from time to time, to trigger page images that free space.
 
-        A new page image can only be made after a new transaction. MySQL needs no checkpoints for page images.
+        A new page image can only be made after a new transaction. MySQL needs no checkpoints for page images, so the
+        arguments are unused.
         """
         full = FullVolume()
         while True:
@@ -125,7 +126,11 @@ class MysqlWriter:
         await draining.await_transactions(self._sessions, seconds)
 
     def close_idle_sessions(self, peer: str, is_young: Callable[[int], bool]) -> AsyncGenerator[int, None]:
-        """Terminate idle sessions from `peer`, yielding how many sessions remain on each iteration."""
+        """Terminate idle client sessions for a switchover, and yield the number of remaining sessions after each round.
+
+        Only sessions from the address `peer` are affected, or all if it is empty. `is_young` returns whether the
+        session from a given client port is too new to be terminated.
+        """
         return kill_idle_sessions(self._sessions, peer, is_young)
 
     async def list_host_patterns(self) -> Sequence[str]:
@@ -136,7 +141,7 @@ class MysqlWriter:
         """Do nothing: replicas maintain their own table modification counters while they apply changes."""
 
     async def rehearse_drain(self) -> float:
-        """Return the seconds that the connected binlog consumers take to catch up."""
+        """Before a major upgrade, measure the seconds that connected replication clients take to catch up."""
         return await draining.rehearse_drain(self._sessions)
 
     async def drain_consumers(self, seconds: float) -> None:
@@ -144,11 +149,14 @@ class MysqlWriter:
         await draining.drain_consumers(self._sessions, self._variables, seconds)
 
     async def pad_segment(self, size: int) -> None:
-        """Append a padding record of `size` bytes, which replicas skip."""
+        """Fill the rest of the volume's current log segment with a record of `size` zero bytes, which replicas skip."""
         self._gate.add_note(Kind.PADDING, bytes(size))
 
     async def prepare_pause(self) -> str:
-        """Refresh table statistics before a pause. If an enabled scheduled event forbids pausing, return the reason."""
+        """Refresh table statistics before a serverless writer pauses, and return an empty string.
+
+        If a scheduled event is enabled, return that instead as the reason why the writer must keep running.
+        """
         for database, name in await self._sessions.rows(_SCHEDULED):
             return f"event {database}.{name} is enabled"
         await analyze_changed(self._sessions)

@@ -1,10 +1,10 @@
 """A minimal LDAP server, through which unmodified PostgreSQL lets the agent verify login tokens.
 
 PostgreSQL binds anonymously, searches for the role, and binds with the name that it found and the client's password
-(CheckLDAPAuth, libpq/auth.c). Each search finds a new name, `cn=ROLE,ou=ID`. PostgreSQL logs it with the session's
-process, so it is the ticket that leads from a session to its identity. RFC 4511 has the messages.
+(CheckLDAPAuth, libpq/auth.c). Each search finds a new name, `cn=ROLE,ou=ID`. PostgreSQL logs that name with the
+backend's process ID, which links a session to the identity in its token. RFC 4511 defines the messages.
 
-Invariant: a bind with a name succeeds only if the check has accepted its password for the role in that name.
+Invariant: a bind with a name succeeds only if its password was verified as a login token for the role in that name.
 """
 
 import asyncio

@@ -15,7 +15,11 @@ LONGEST_GAP: Final = 3 << 30  # bytes; the length of a WAL record has 32 bits
 def relocate(
     data: Path, start: Lsn, epoch: Epoch, *, system_identifier: int, major: int, log: LogFormat, lowest: Lsn
 ) -> Relocation:
-    """Move the shutdown checkpoint to `start` on timeline `epoch`. Raise CommandFailed if pg_control is damaged."""
+    """Rewrite pg_control so that the WAL continues with a shutdown checkpoint at `start`, on timeline `epoch`.
+
+    The new record ends above `lowest`, an LSN that no data page exceeds. Raise CommandFailed if pg_control is damaged,
+    or if `lowest` is too far beyond `start`.
+    """
     if lowest - start > LONGEST_GAP:
         raise CommandFailed(
             f"the changed pages have written {(lowest - start) >> 20} MiB of WAL, too much for a branch"

@@ -77,7 +77,10 @@ def identify(page: DamagedPage, finding: DamagedContent) -> str:
 
 
 def find_blocker(findings: Findings, before: Replacements, now: float) -> str:
-    """Return why the damaged data directory should not be replaced now, or an empty string. Pure."""
+    """Return why a data directory with damaged pages should not be replaced now, or an empty string. No I/O.
+
+    `findings` are the damaged pages. `before` records the directories that this instance has already discarded.
+    """
     logged = {identify(page, finding): finding for page, finding in findings.items() if page.harm is Harm.LOGGED}
     if not logged:
         return UNLOGGED
@@ -88,7 +91,7 @@ def find_blocker(findings: Findings, before: Replacements, now: float) -> str:
 
 
 class DamageRepair:
-    """Repairs the pages of one instance's replicas."""
+    """Repairs damaged pages in an instance's data directory, by fetching them again or by replacing the directory."""
 
     def __init__(self, run: Path, counters: Counters, on_change: Callable[[], None]) -> None:
         self.fault = ""  # why damage could not be repaired; empty if there is none
@@ -187,7 +190,10 @@ def _confirm_damage(replica: Replica, files: LazyFiles, suspects: Collection[Dam
 
 
 def _locate(page: DamagedPage) -> tuple[int, int]:
-    """Return the extent that contains a database page, and a bitmap of the 8 KiB pages that it covers there."""
+    """Return the number of the extent that contains a damaged page, and a bitmap of the page's 8 KiB blocks in it.
+
+    An InnoDB page spans more than one block.
+    """
     (place,) = split_range(page.offset // PAGE, page.size // PAGE).items()
     return place
 

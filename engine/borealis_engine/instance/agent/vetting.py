@@ -48,8 +48,9 @@ class Vetting:
         """Validate the user's parameters, and return the accepted and the refused ones.
 
         A refused parameter that falls back to another value appears in both groups. The engine's programs check the
-        values. With `on_trial` a trial start does too; `alone` is as in `SqlEngine.try_parameters`. `refused` names
-        parameters that are known to be refused, with the reasons.
+        values. With `on_trial`, a temporary server is also started with them. `alone` means that the instance's own
+        server is not running, so no memory has to be left for it. `refused` names parameters that are known to be
+        refused, with the reasons.
         """
         refused = dict(refused or {})
         async with self._lock:

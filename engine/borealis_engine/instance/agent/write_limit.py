@@ -32,8 +32,8 @@ def choose_allowed_backlog(config: VolumeConfig, replay_rate: float, *, worthwhi
     """Return the bytes of log by which the materializer may lag before writes are throttled.
 
     If the user has set a target for replay time, the result is twice the log allowed between two page images. Otherwise
-    it is a multiple of `worthwhile_log`. `replay_rate` is ignored then because it varies too much: random updates
-    replay a hundred times more slowly than a batch job.
+    it is a multiple of `worthwhile_log`, the bytes of log that take a few seconds to replay. `replay_rate` is ignored
+    then because it varies too much: random updates replay a hundred times more slowly than a batch job.
     """
     wanted = BURST * worthwhile_log if config.paced_by_cost else 2 * most_log(config, replay_rate)
     return max(LEAST_ALLOWED, min(wanted, CLAIM_SHARE * find_smallest_claim(config)))

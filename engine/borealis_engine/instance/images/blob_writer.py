@@ -59,7 +59,7 @@ class BlobWriter:
         return b"".join(parts)
 
     def write(self, data: bytes) -> Piece:
-        """Append a piece unchanged. On an encrypted volume, the caller has already encrypted its chunks."""
+        """Append `data` to a blob, and return its location. On an encrypted volume, it must already be encrypted."""
         self._make_space(len(data))
         return self._add(data)
 

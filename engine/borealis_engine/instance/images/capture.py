@@ -85,7 +85,11 @@ class Capture:
         self._start_from(data, base if keys is None or (base and base.is_encrypted) else None, extracted)
 
     def _start_from(self, data: Path, base: FileTree | None, extracted: Mapping[str, FileTimes] | None) -> None:
-        """Make the next page image an increment on the file tree `base`. This does not read the tree yet."""
+        """Make the next page image an increment on the file tree `base`. This does not read the tree yet.
+
+        `extracted` has the files' timestamps from when `base` was extracted into `data`. If it is None, the current
+        timestamps are used.
+        """
         lazy = self._lazy
         lazy.take_created()  # `extracted` and `inodes` say what is known of those
         source, inodes = lazy.find_source() or (None, {})
@@ -117,12 +121,14 @@ class Capture:
         send: SendBlob | None = None,
         image_format: int = 2,
     ) -> Captured:
-        """Make the next image. This blocks for as long as it copies, so call it in a thread.
+        """Capture the next page image, at the log position `point`. This blocks while it copies, so use a thread.
 
-        `point.size` is replaced by the size of the files. `largest_blob` comes from `core.placement`. If a capture or
-        a publication fails, replay may continue: the next image has all that changed since, and `Captured.blobs` again
-        lists the unpublished blobs. Raise CaptureFailed if the directory changes meanwhile. With `tidy`, half-empty
-        blobs are compacted, up to about `tidy_limit` bytes if that is given. For `send`, see `BlobWriter`.
+        `point.size` is replaced by the size of the files. `largest_blob` is the maximum blob size in bytes. With
+        `tidy`, half-empty blobs are compacted, up to about `tidy_limit` bytes if that is given. `send` uploads blobs
+        early when the local staging directory runs out of space.
+
+        Raise CaptureFailed if the directory changes during the capture. If a capture or a publication fails, replay may
+        continue: the next image has all changes made since, and `Captured.blobs` again lists the unpublished blobs.
         """
         largest_blob = self._spool.limit_blob(largest_blob)
         budget = (tidy_limit or EMPTY_AT_LEAST + self._written) if tidy else 0
@@ -138,9 +144,9 @@ class Capture:
         return make()
 
     def freeze(self) -> None:
-        """List the files once for all further images, after the server has been shut down. This blocks.
+        """List the data directory once, and reuse that listing for all later page images. This blocks.
 
-        From now on a file may change only if `copy_whole` is called for it afterwards.
+        The server must have been shut down. A caller that later modifies a file must report it with `copy_whole`.
         """
         self._begin()
         self._baseline.freeze()
@@ -155,7 +161,7 @@ class Capture:
         self._baseline.data = data
 
     def keep_only(self, blobs: frozenset[str]) -> None:
-        """Let later page images reuse only these `blobs` of the base image.
+        """Let the next page image reuse only these `blobs` of the previous image.
 
         Pages stored in its other blobs are copied again from the data directory, so all pages must be on the disk.
         """

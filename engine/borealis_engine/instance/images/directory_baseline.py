@@ -1,7 +1,8 @@
-"""Remembers the files of a data directory as its last image has them, and finds what has changed since.
+"""Remembers a data directory's files as of its last page image, and finds what has changed since.
 
-Invariant: each file of the last image is *expected* in the next listing, or is known to be unchanged: it is quiet
-(`quiet_files`), or was never created here (`lazy.deferred_files`). So only an expected file can count as deleted.
+Invariant: a file of the last image counts as deleted only if it is *expected* in the next directory listing. All files
+are expected except two kinds, which are known to be unchanged: table files without a recorded write (`quiet_files`),
+and files that are created on first use and have not been used yet (`lazy.deferred_files`).
 """
 
 import os
@@ -31,7 +32,10 @@ class DirectoryChanges:
 
 
 class DirectoryBaseline:
-    """The state of a directory's files at its last page image, against which `Capture` finds changes. This blocks."""
+    """The state of a data directory's files at its last page image, against which `Capture` finds changes.
+
+    The methods do blocking file I/O.
+    """
 
     def __init__(
         self,
@@ -47,6 +51,8 @@ class DirectoryBaseline:
 
         A file matches for as long as its timestamp, size and inode equal its entry in `times`. In a file that still has
         its inode from `inodes`, the pages that were never fetched match too.
+
+        `notes` tracks the pages that the server writes, and `lazy` the pages and files that are not on the local disk.
         """
         self.data = data
         self._rules = rules

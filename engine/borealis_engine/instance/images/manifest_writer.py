@@ -78,7 +78,10 @@ class ManifestWriter:
         self._uses = {name: replace(use, is_borrowed=True) for name, use in self._uses.items()}
 
     def spool_shards(self) -> None:
-        """Upload all lists of blob names (shards) again with the next image, since the volume may drop the old ones."""
+        """Stage all shards (lists of blob names) for upload with the next page image, even unchanged ones.
+
+        The volume may delete the copies that were uploaded with earlier images.
+        """
         for use in self._uses.values():
             if use.name not in self._spool.sizes:
                 self._store(use.name, self._read(use).to_bytes())

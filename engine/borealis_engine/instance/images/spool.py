@@ -24,7 +24,7 @@ class SendBlob(Protocol):
     """A function that uploads a blob during a capture, such as `BlobStream.send`."""
 
     def __call__(self, blob: str, path: Path, *, is_encrypted: bool) -> Future[None]:
-        """Begin to upload a blob, given its name and its file."""
+        """Start to upload the file at `path` to the storage nodes as the blob named `blob`."""
 
 
 def discard_blob(blob: str, path: Path, *, is_encrypted: bool) -> Future[None]:
@@ -53,7 +53,7 @@ class Spool:
         return frozenset(self.sizes.keys() - self.files.keys())
 
     def limit_blob(self, largest: int) -> int:
-        """Return the maximum blob size that suits this staging disk, at most the volume's maximum `largest`."""
+        """Return a blob size limit, at most `largest` bytes, that lets several blobs fit into the staging directory."""
         return min(largest, max(LEAST_BLOB, self._find_allowance() // LEAST_BLOBS))
 
     def add(self, blob: str, path: Path) -> None:

@@ -1,4 +1,4 @@
-"""The protocol of an installed SQL engine: all that the agent needs of it while no server runs."""
+"""The interface to an installed SQL engine: the operations that do not require a running database server."""
 
 import asyncio
 from collections.abc import Mapping
@@ -39,23 +39,23 @@ class SqlEngine(Protocol):
 
     @property
     def program(self) -> str:
-        """The path of the server's executable, into which the agent preloads its library."""
+        """The path of the database server's executable, `postgres` or `mysqld`."""
 
     @property
     def library(self) -> Path:
-        """The engine's own preloaded library, which holds back commits and enforces the lease."""
+        """The server's LD_PRELOAD library, which delays commits until durable and enforces the leader lease."""
 
     @property
     def log(self) -> LogFormat:
-        """The format of the log, with the alignment of a new volume."""
+        """The engine's transaction log format, with the segment size (`alignment`) that a new volume gets."""
 
     @property
     def files(self) -> FileRules:
-        """The rules for the files of a data directory."""
+        """The rules for which files belong in a page image, and which may be fetched on demand."""
 
     @property
     def has_topology(self) -> bool:
-        """Whether its servers report `ServerConfiguration.topology` to drivers."""
+        """Whether client drivers can query this engine's servers for the names of the cluster's writer and readers."""
 
     def create(self, setup: InstanceSetup, parameters: Mapping[str, str]) -> Image:
         """Return the initial page image: an empty, cleanly shut down database and its first log. Leave no files behind.
@@ -78,12 +78,13 @@ class SqlEngine(Protocol):
     def try_parameters(self, setup: InstanceSetup, parameters: Mapping[str, str], *, alone: bool) -> Mapping[str, str]:
         """Start a throwaway server, and return the parameters that keep it from starting, each with the reason.
 
-        Of two conflicting parameters the first is kept. Unless `alone`, the instance's own server is running and
-        needs its memory. Raise CommandFailed or OSError if the trial is inconclusive.
+        Of two conflicting parameters the first is kept. `alone` means that the instance's own server is not running;
+        otherwise the trial must leave enough memory for that server. Raise CommandFailed or OSError if the trial is
+        inconclusive.
         """
 
     def hide_literals(self, statement: bytes) -> str:
-        """Return an active session's statement without literals and comments, by `statement_shape.render_shape`."""
+        """Return the text of a running statement without its literals and comments, which may hold sensitive data."""
 
     def find_token_blocker(self) -> str:
         """Return why these binaries do not support token authentication, with the remedy; empty if they do."""
@@ -91,9 +92,10 @@ class SqlEngine(Protocol):
     async def answer_token_checks(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, check: CheckToken
     ) -> None:
-        """Answer a server's token checks on one connection to `Admission.check_port`. Runs on another thread's loop.
+        """Serve one connection on which the database server asks the agent to verify clients' login tokens.
 
-        Raise ValueError or EOFError for a broken request.
+        The server connects to `Admission.check_port`, and `check` verifies each token. This runs in an event loop
+        outside the agent's main thread. Raise ValueError or EOFError for a malformed request.
         """
 
     def working_space(self, setup: InstanceSetup, configuration: ServerConfiguration) -> int:

@@ -66,7 +66,7 @@ class ServerCertificate:
         return files.digest
 
     def _copy(self, files: TlsFiles) -> None:
-        """Replace both copies, with mode 0600, once OpenSSL has accepted the pair."""
+        """Install the certificate and key in the data directory with mode 0600, provided that OpenSSL can load them."""
         certificate, key = (self._data / f"{name}.new" for name in (CERTIFICATE, KEY))
         try:
             for draft, content in ((certificate, files.certificate), (key, files.key)):

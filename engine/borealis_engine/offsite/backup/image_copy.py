@@ -73,7 +73,10 @@ class ImageCopy:
                     self._found[blob] = folder
 
     async def copy_blobs(self, sizes: Mapping[str, int]) -> dict[str, str]:
-        """Upload the given blobs that the backup lacks. Return the folder of every given blob."""
+        """Upload those blobs in `sizes`, a map from blob name to bytes, that the backup lacks.
+
+        Return the object store folder that holds each blob, including the blobs that were already there.
+        """
         self._on_skip(sum(size for blob, size in sizes.items() if blob in self._found))
         await self._copy({blob: size for blob, size in sizes.items() if blob not in self._found})
         return {blob: self._found.get(blob, self._folder) for blob in sizes}

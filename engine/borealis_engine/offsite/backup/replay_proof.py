@@ -12,7 +12,10 @@ LOOK_S: Final = 0.05
 
 
 class ReplayProof:
-    """The replay progress of one materializer, across restarts of its server."""
+    """Tracks how far the materializer has replayed the log, across restarts of its database server.
+
+    A backup is known to be restorable only up to that position.
+    """
 
     def __init__(self) -> None:
         self.attachment: Attachment | None = None  # None until the materializer runs

@@ -1,8 +1,8 @@
 """Sends the volume's log to another region.
 
 Invariant: only complete records at or below the durable LSN are sent, after the epoch history that covers them. The
-first history includes every commit acknowledged before the request, so a relay never mistakes a lagging storage node
-for a diverged source.
+first history sent covers every commit acknowledged before the request. An outdated history from a lagging storage node
+could make the receiving region conclude wrongly that the two regions' logs have diverged.
 """
 
 import asyncio
@@ -30,7 +30,10 @@ DEAF_S: Final = 5.0
 
 
 async def open_log_stream(own: OwnVolume, log: LogFormat, start: Lsn) -> "OutgoingLog":
-    """Return the log from `start` on. Raise TimeoutError if the volume is empty, or has no leader now."""
+    """Open a stream that sends the log of this region's volume (`own`) to another region, from the LSN `start` on.
+
+    Raise TimeoutError if the volume is empty, or currently has no leader.
+    """
     async with asyncio.timeout(LEADER_S):
         history, durable = await find_committed_end(own.images.connections, own.log, own.durable)
     own.learn(history, durable)
@@ -39,7 +42,7 @@ async def open_log_stream(own: OwnVolume, log: LogFormat, start: Lsn) -> "Outgoi
 
 
 class OutgoingLog:
-    """The stream of log frames that answers one peer's request."""
+    """The stream of transaction log that this gateway sends in response to one request from another region."""
 
     def __init__(self, own: OwnVolume, records: RecordStream, start: Lsn) -> None:
         self._own = own
@@ -51,7 +54,11 @@ class OutgoingLog:
         self._sent_at = 0.0  # when log was last sent; storage nodes seem silent while a slow link blocks reading
 
     async def frames(self) -> AsyncGenerator[GatewayFrame, None]:
-        """Yield frames until cancelled or the log has been dropped. Raise FeedBroken if no storage node responds."""
+        """Yield the messages for the other region: the log, and the epoch history whenever it changes.
+
+        The stream runs until it is cancelled, or the volume no longer retains the requested log. Raise FeedBroken if no
+        storage node responds.
+        """
         records = self._records
         told = History()
         reading = asyncio.create_task(self._read())

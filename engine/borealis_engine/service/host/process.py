@@ -116,7 +116,8 @@ class ServerProcess:
     def __init__(self, child: Child, data: Path, launcher: Launcher, finish_log: Callable[[], None]) -> None:
         """Start watching the database server process `child` for its exit.
 
-        `finish_log` drains the server's stderr after the process has exited, and before `died` completes.
+        `finish_log` drains the server's stderr after the process has exited, and before the future `died` receives the
+        exit status.
         """
         loop = asyncio.get_running_loop()
         self.pid = child.pid

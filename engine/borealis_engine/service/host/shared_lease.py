@@ -35,6 +35,8 @@ class SharedLease:
         """Create the shared memory file that tells the database server until when it may answer clients.
 
         The server's OS user must have access to `folder`. Raise AttachFailed if the file cannot be created.
+
+        With `is_starting`, the server refuses clients until `admit_clients` is called.
         """
         self._file = folder / FILE
         self._until = 0.0
@@ -42,7 +44,7 @@ class SharedLease:
 
     @property
     def environment(self) -> Mapping[str, str]:
-        """Return the environment variables with which the server must be started."""
+        """Return the environment variable that tells the database server the path of the lease's shared memory file."""
         return {VARIABLE: str(self._file)}
 
     @property

@@ -65,9 +65,10 @@ class Images:
         return sum(self._sizes.values())
 
     def pieces(self, image: str) -> Iterator[tuple[int, bytes]]:
-        """Yield (offset, bytes) for the whole blob.
+        """Read the initial page image with the digest `image`, and yield its content as (offset, bytes) blocks.
 
-        Raise ImageUnknown if it is not here, and DiskCorrupt instead of the last piece if the digest is wrong.
+        Raise ImageUnknown if it is not on this disk. If the digest does not match, raise DiskCorrupt before the last
+        block.
         """
         with reading(f"image {image}"):
             file = self._open(image)
@@ -77,7 +78,10 @@ class Images:
                 file.close()
 
     def log(self, image: str, start: Lsn, upto: Lsn) -> bytes:
-        """Return the log bytes [start, upto) that a blob contains. Raise ImageUnknown if it does not contain them."""
+        """Return the LSN range [start, upto) of the transaction log that is embedded in an initial page image.
+
+        Raise ImageUnknown if the image does not contain that range.
+        """
         with reading(f"image {image}"):
             for _ in self.pieces(image):
                 pass  # the digest covers the whole blob, so all of it is read before any part is trusted
@@ -92,7 +96,10 @@ class Images:
                 file.close()
 
     def begin(self, image: str, size: int) -> "Upload":
-        """Begin to store a blob of `size` bytes. Raise ImageUnknown if `image` is not a digest."""
+        """Begin to store an initial page image of `size` bytes, whose SHA-256 digest is `image`.
+
+        Raise ImageUnknown if `image` is not a well-formed digest.
+        """
         if len(image) != DIGEST_LENGTH or not set(image) <= set("0123456789abcdef"):
             raise ImageUnknown(f"{image[:80]!r} is not the name of an image")
         with disk_errors(f"image {image}"):
@@ -140,9 +147,9 @@ class Upload:
         return self._offset == self.size
 
     def add(self, offset: int, data: Buffer) -> None:
-        """Write the next piece.
+        """Append `data` to the initial page image that is being received.
 
-        Raise ImageUnknown if `offset` does not continue the blob or the piece exceeds its size.
+        Raise ImageUnknown if `offset` is not the end of the data so far, or if the announced size would be exceeded.
         """
         if offset != self._offset or offset + len(data) > self.size:
             raise ImageUnknown(f"piece at {offset} of image {self.image} where {self._offset} belongs")
@@ -178,7 +185,7 @@ class Upload:
 
 
 def read_head(file: File, image: str) -> ImageHead:
-    """Read the header of a blob, or raise DiskCorrupt if it is malformed."""
+    """Read the header of the initial page image in `file`. Raise DiskCorrupt, citing `image`, if it is malformed."""
     try:
         return parse_head(file.read(HEAD.size + MAX_DESCRIPTION, 0))
     except ImageMalformed as error:
@@ -186,7 +193,10 @@ def read_head(file: File, image: str) -> ImageHead:
 
 
 def checked_pieces(file: File, image: str) -> Iterator[tuple[int, bytes]]:
-    """Yield (offset, bytes) of a blob. Raise DiskCorrupt instead of the last piece if the digest is wrong."""
+    """Yield the content of an initial page image's file as (offset, bytes) blocks.
+
+    Raise DiskCorrupt before the last block if the file's SHA-256 digest differs from `image`.
+    """
     digest = hashlib.sha256()
     offset = 0
     while data := file.read(PIECE, offset):

@@ -2,7 +2,7 @@
 
 Nothing is overwritten in place. `append` makes all its records durable with one write and one sync. After a failed
 write or sync the journal refuses everything, because the contents of the disk are unknown. `read` returns synced bytes
-only. One thread appends, another one fills files ahead, a third one removes old files, and any thread may read.
+only. One thread appends, another one preallocates file space, a third one removes old files, and any thread may read.
 """
 
 import secrets
@@ -39,7 +39,10 @@ class Sizes:
 
 
 class Tail(NamedTuple):
-    """The end of the journal: its last file, the offset after the last synced batch, and the batch and LSN there."""
+    """The end of the journal: the number of its last file, and the offset after the last synced write.
+
+    `border` has the sequence number of the next write (batch), and the LSN at which the transaction log ends.
+    """
 
     file: int
     end: int
@@ -93,7 +96,7 @@ class Journal:
 
     @property
     def state(self) -> DurableState:
-        """Return the durable state."""
+        """Return the node's state as recorded in the journal, such as its promised epoch and the end of its log."""
         return self._state
 
     @property
@@ -115,7 +118,7 @@ class Journal:
 
     @property
     def wants_fill(self) -> bool:
-        """Return whether the journal has background work: preallocating space, or saving a finished file's summary."""
+        """Return whether `fill` has work: preallocating space, or saving the index of a completed journal file."""
         last = self._last
         filled = self._last.filled
         short = filled - last.end < self._sizes.ahead and filled < self._sizes.file
@@ -127,10 +130,11 @@ class Journal:
         return dict(self._files)
 
     def tail(self) -> Tail:
-        """Return the current end of the journal: its last file, and the offset, batch number and LSN there.
+        """Return the journal's last file and end offset, the sequence number of its next write, and its end LSN.
 
-        The values are not read atomically. During a concurrent append, the batch number and LSN (`border`) may be older
-        than the offset (`end`). A repair then cannot infer the contents of a damaged range at the end from its size.
+        The values are not read atomically. During a concurrent append, the sequence number and LSN (`border`) may be
+        older than the offset (`end`). A repair must therefore not use them to compute how much log a damaged range at
+        the end of the file contained.
         """
         batch = self._batch
         flush = self._state.flush
@@ -252,7 +256,7 @@ class Journal:
         return b"".join(pieces)
 
     def fill(self) -> bool:
-        """Do one step of the journal's background work: save a finished file's summary, or else preallocate space.
+        """Do one step of background work: save the index of a completed journal file, or else preallocate space.
 
         Return False if disk space or file descriptors have run out, so that the caller retries later. Any other failure
         raises DiskFailed, and makes the journal permanently unusable.
@@ -319,9 +323,9 @@ class Journal:
             raise failed from error
 
     def _file_for(self, size: int) -> JournalFile:
-        """Return the file for the next `size` bytes. If they do not fit into the last one, seal it and begin the next.
+        """Return the journal file for the next `size` bytes, starting a new file if the current one is full.
 
-        If no descriptor is left for the next file, the last one grows beyond its size.
+        If the process has run out of file descriptors, the current file grows beyond its normal size instead.
         """
         old = self._last
         if old.end + size <= self._sizes.file or self._batch == old.header.first_batch:
@@ -348,7 +352,7 @@ class Journal:
 
 
 def summary_of(file: JournalFile, batch: int, state: DurableState, index: LogIndex) -> FileSummary:
-    """Return the summary of a file that was just finished and synced.
+    """Return the index and final state of a completed, synced journal file, which let startup skip scanning it.
 
     `batch`, `state` and `index` are the batch number, node state and LSN index after the file's last record.
     """
@@ -356,7 +360,10 @@ def summary_of(file: JournalFile, batch: int, state: DurableState, index: LogInd
 
 
 def _collect(file: JournalFile, place: ScanRange, start: Lsn, end: Lsn) -> tuple[list[memoryview], ScanRange]:
-    """Return the verified bytes [start, end) of one file, and the position of the byte after them."""
+    """Read and verify the LSN range [start, end) from a journal file, scanning from the position `place`.
+
+    Return the log's bytes, and the position from which to scan for the log that follows.
+    """
     pieces = list[memoryview]()
     at = int(start)
     window = min(end - place.lsn + SLACK, WINDOW)

@@ -1,9 +1,11 @@
-"""Opening the journal after a stop or a crash.
+"""Opens a storage node's journal after a shutdown or a crash.
 
-Of finished files only the summaries are read. The others are scanned and their whole batches replayed. The torn end of
-the last batch is cut off. Everything that was found is synced before any of it is reported, because bytes of a killed
-process may still be in the page cache only. Damage that a torn write cannot explain raises DiskCorrupt and is never cut
-off. `admit`, `replay` and `is_torn` do not change the disk; `inspection` uses them too.
+A completed journal file is not scanned if it has a summary, which is the saved result of a scan. In other files, each
+complete batch (the records of one write) is replayed. A partly written last batch is truncated. All data is synced
+before it is reported, because the writes of a killed process may be only in the page cache.
+
+Damage that a torn write cannot explain raises DiskCorrupt, and is never truncated. `admit`, `replay` and `is_torn` do
+not change the disk, so the module `inspection` uses them too.
 """
 
 import secrets
@@ -34,7 +36,10 @@ DEFAULT_SIZES = Sizes()
 
 @dataclass(slots=True)
 class Found:
-    """The results of the journal scan so far: the last batch's state and number, the LSN index, and the files."""
+    """The results of a journal scan so far: the node's state, the LSN index, and the files.
+
+    `batch` is the sequence number of the last write that was replayed.
+    """
 
     state: DurableState = EMPTY
     batch: int = 0
@@ -100,7 +105,10 @@ def _read(disk: Disk, names: Sequence[str], member: str, known: Summaries | None
 
 
 def _adopt(found: Found, file: JournalFile, summary: FileSummary | None) -> bool:
-    """Load a journal file's state and index from its summary. Return False if that is missing or does not match."""
+    """Apply a journal file's saved scan result (`summary`) to `found`, instead of scanning the file.
+
+    Return False if the summary is missing, or does not match the file.
+    """
     if summary is None or (summary.header, summary.end) != (file.header, file.filled):
         return False
     found.index.adopt(file.header.number, summary.log, summary.state.floor)
@@ -121,7 +129,7 @@ def admit(found: Found, file: JournalFile, member: str) -> None:
 
     The first file may have any number, because retention deletes old files.
 
-    Raise DiskCorrupt if its header does not continue the journal.
+    Raise DiskCorrupt if its header does not continue the journal, or has another member ID than `member`.
     """
     header = file.header
     following = (max(found.files) + 1, found.batch + 1) if found.files else (header.number, header.first_batch)

@@ -1,11 +1,11 @@
 """Summary files, which let a starting node skip the scan of finished journal files.
 
-A summary says what a scan of its file would find. It is written once the file is synced and can never change again. A
-start trusts the summaries, and scans only the last file and those without one. Damage in the others is found by the
-scrubber and by each read, which verify every byte. A repair may change frame boundaries, so it removes the summary
-first.
+A summary says what a scan of its file would find. It is written once the file is synced and can never change again.
+Startup scans only the last file and files without a summary. Damage in the other files is found by the scrubber and by
+each read, which verify every byte. A repair may change frame boundaries, so it removes the summary first.
 
-The summary of the last file that was removed is kept. It knows the state with which the first file that is left begins.
+The summary of the most recently deleted journal file is kept, because it records the node's state at the start of the
+oldest remaining file.
 """
 
 import json

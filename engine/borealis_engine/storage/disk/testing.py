@@ -95,7 +95,10 @@ def _sectors(offset: int, data: bytes | None) -> Iterator[tuple[int, bytes | Non
 
 
 class FakeDisk:
-    """A `Disk` in memory with injected faults. The power fails after `cut_after` changing operations."""
+    """An in-memory `Disk` into which tests inject faults.
+
+    If the attribute `cut_after` is set, a power failure is simulated after that many operations that modify the disk.
+    """
 
     def __init__(self, *, capacity: int = 1 << 40) -> None:
         self.capacity = capacity

@@ -1,11 +1,12 @@
 """Sends a storage node's large responses: log ranges, log streams and the initial page image.
 
-The protocol core has already permitted each request. Each response is sent by its connection's own thread, which reads
-no further request meanwhile. A log stream that is nearly caught up is sent by the C library (`transport.log_tail`),
-which returns to this module for anything but more log of the same epoch history.
+The node's protocol state machine has already permitted each request. Each response is sent by its connection's own
+thread, which reads no further request meanwhile. A log stream that is nearly caught up is sent by the C library
+(`transport.log_tail`), which returns to this module for anything but more log of the same epoch history.
 
-Invariant: after each wait, the core is asked again whether the data may still be sent. So truncated log is never sent,
-a log stream never passes the node's readable LSN, and all streams end when the node goes out of service.
+Invariant: after each wait, the state machine is asked again whether the data may still be sent. So truncated log is
+never sent, a log stream never passes the LSN up to which the node may serve log, and all streams end when the node goes
+out of service.
 """
 
 import time
@@ -42,7 +43,7 @@ class ReadsHost(NodeLock, Protocol):
     cuts: int  # truncations so far
 
     def stream(self, conn: Conn) -> Stream | None:
-        """Return a connection, or None once it is closed. The caller holds the lock."""
+        """Return the socket stream of connection `conn`; None once closed. The caller holds the node's lock."""
 
     def fail(self, error: Exception) -> None:
         """Take the node out of service permanently."""
@@ -60,7 +61,7 @@ class BulkReads:
         self.salvaged: Journal | None = None  # the journal of a damaged disk, whose intact parts are still served
 
     def closed(self, conn: Conn) -> None:
-        """Forget a connection. The caller holds the lock."""
+        """Discard the log streaming state of a closed connection. The caller holds the storage node's lock."""
         self._fed.pop(conn, None)
         self._lent.pop(conn, None)
 
@@ -183,6 +184,9 @@ class BulkReads:
         """Hand a client's log stream to the C fast path, and return the LSN up to which the log has then been sent.
 
         The call blocks until something occurs that only Python handles, such as a change of the epoch history.
+
+        `sent` is the end of the log sent so far. `upto` and `told` are the durable LSN and the epoch history that the
+        client last received. `pause` is the delay between sends in seconds.
         """
         assert self._tail is not None
         node = self._shell.node
@@ -194,7 +198,11 @@ class BulkReads:
         return Lsn(feed.sent)
 
     def _await_news(self, stream: Stream, upto: Lsn, told: object, pause: float) -> None:
-        """Wait until there is new log or history to send, or until the next keepalive is due."""
+        """Wait until there is new log or a new epoch history to send, or until the next keepalive is due.
+
+        `upto` and `told` are the durable LSN and the history that the client last received. `pause` is the polling
+        interval in seconds; if it is 0, wait for a notification instead.
+        """
         node = self._shell.node
 
         def has_news() -> bool:

@@ -51,7 +51,10 @@ class ImageNotMade(VolumeError):
 
 
 class OtherMajor(ImageNotMade):
-    """The recovery target belongs to another major version of the database. `major` is the version that can read it."""
+    """The data to restore or clone has a different major version than this instance's database server.
+
+    `major` is the version that can read it.
+    """
 
     def __init__(self, message: str, major: str) -> None:
         super().__init__(message)
@@ -75,7 +78,7 @@ class SpillRefused(VolumeError):
 
 
 class VolumeFull(VolumeError):
-    """A page image does not fit on the storage nodes. It may be published again, or be replaced by a later one."""
+    """The storage nodes have no space for a page image. The caller may retry, or publish a later image instead."""
 
 
 class ImageVoid(VolumeError):

@@ -33,7 +33,10 @@ PAGE_S: Final = 2.0  # the probe port closes a connection after 10 s
 
 
 class ChunkExchange:
-    """Stores and reads chunks of the performance history for one task. A member that fails is not tried again."""
+    """Stores parts (chunks) of the performance history on the volume's members, and reads them back.
+
+    Each asyncio task needs its own object. Once a request to a member has failed, this object skips that member.
+    """
 
     def __init__(self, volume: Members) -> None:
         self.failures: dict[MemberId, str] = {}
@@ -46,9 +49,9 @@ class ChunkExchange:
         self._connections.close()
 
     async def store(self, member: Member, name: ChunkName, packed: bytes) -> bool:
-        """Store a chunk on a member, and return whether it is durable.
+        """Store a serialized chunk of performance history on a member, and return whether it is durable there.
 
-        Raise KeyMissing before the key ring is unwrapped.
+        Raise KeyMissing if the volume is encrypted and its data keys have not been decrypted yet.
         """
         if keys := self._volume.keys:
             packed = keys.seal(_name_purpose(name), packed)

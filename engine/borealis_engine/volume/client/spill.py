@@ -87,7 +87,10 @@ class SpillClient:
         self._ledger.release(name)
 
     def dump(self) -> str:
-        """Serialize the blobs' locations, so that a later client with the same lease can `load` them."""
+        """Serialize which storage nodes hold each spilled blob, so that a later client can `load` the list.
+
+        That client must use the same `lease`, the ID under which the nodes keep the blobs.
+        """
         return self._ledger.dump()
 
     def load(self, text: str) -> None:
@@ -114,7 +117,7 @@ class SpillClient:
     def _renew_on(self, id: MemberId) -> None:
         """Ensure that a task keeps this client's blobs on node `id` from expiring.
 
-        Wake that task if changes are pending.
+        Wake that task if the node has yet to be told of a change, such as a blob that it may delete.
         """
         if self._is_closed:
             return

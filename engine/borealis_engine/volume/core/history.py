@@ -1,9 +1,10 @@
 """Epoch histories: which epoch owns which bytes of the log, and where two logs diverge.
 
 A byte of the log is addressed by (epoch, LSN). An epoch has one leader, which never writes two different bytes at one
-LSN. So two logs agree up to the common point of their histories, and no byte is ever compared.
+LSN. So two logs are identical as far as their histories agree, and the point of divergence is found without comparing
+their contents.
 
-A history has gaps where old epochs were cut out (`history_cut`). The remaining entries are still exact.
+A history has gaps where old epochs were pruned (`history_cut`). The remaining entries are still exact.
 """
 
 from bisect import bisect_right
@@ -32,7 +33,7 @@ def extend(history: History, new: EpochStart) -> History:
 
 
 def split_by_epoch(history: History, lsn: Lsn, data: bytes) -> Iterator[tuple[EpochStart, Lsn, bytes]]:
-    """Yield each epoch that owns a part of the log `data`, which begins at `lsn`, with the part's LSN and bytes."""
+    """Split the log `data`, which begins at `lsn`, at epoch boundaries. Yield (epoch, start LSN, bytes) per part."""
     at = lsn
     end = lsn + len(data)
     index = max(0, bisect_right(history, lsn, key=attrgetter("start")) - 1)
@@ -130,13 +131,16 @@ def find_stranded_end(history: History) -> Lsn:
 
 
 def leads_to_end(history: History, epoch: Epoch, end: Lsn) -> bool:
-    """Return whether replay from the point (epoch, end) reaches the end of a log with this history."""
+    """Return whether replay from the LSN `end` in `epoch` can reach the end of the log that has this history.
+
+    It cannot if that position is not in the history, precedes a backtrack, or is in a backtrack that is not final yet.
+    """
     undecided = bool(history) and history[-1].backtrack is not None and history[-1].epoch == epoch
     return includes(history, epoch, end) and end > branch_start(history) and not undecided
 
 
 def describe_version(major: str, history: History) -> DataVersion:
-    """Return the version to report for a volume with this epoch history, whose page image has version `major`."""
+    """Return the database's `major` version for the status, with the last epoch and last backtrack in `history`."""
     last = next(reversed(backtracks(history)), None)
     if last is None or last.backtrack is None:
         return DataVersion(major=major, epoch=epoch_of(history))

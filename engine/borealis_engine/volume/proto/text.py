@@ -1,4 +1,4 @@
-"""A string in the body of a frame: its length in bytes, and UTF-8."""
+"""Encodes the strings in log protocol messages: a length in bytes, followed by UTF-8 text."""
 
 import struct
 from typing import Final

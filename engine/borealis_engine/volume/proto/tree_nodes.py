@@ -33,7 +33,10 @@ class TreeNode:
     __slots__ = ("_count", "_start", "_text")
 
     def __init__(self, data: bytes, home: str) -> None:
-        """Parse the output of `render_node` from the blob `home`. Raise ManifestMalformed for anything else."""
+        """Parse a serialized node of a page image's file tree. Raise ManifestMalformed if `data` is invalid.
+
+        `home` is the name of the blob from which `data` was read.
+        """
         with refusing("node of the file tree"):
             if not data.startswith(MAGIC):
                 raise ValueError(f"it begins with {data[: len(MAGIC)]!r}")

@@ -26,7 +26,10 @@ FOREVER: Final = -1
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Contexts:
-    """The native client and server TLS contexts of one identity. Each connection holds its own reference (SSL_new)."""
+    """The OpenSSL client and server contexts (SSL_CTX) for one certificate and its key.
+
+    Connections may outlive this object, because SSL_new takes its own reference to the context.
+    """
 
     library: ctypes.CDLL
     client: int
@@ -99,7 +102,11 @@ class Wire:
         return data
 
     def send(self, buffers: list[Buffer], flags: int, wait_ms: int = FOREVER) -> int:
-        """Send one frame of one or two buffers. Return 1 on success, or `layout.WIRE_LATER` or `WIRE_FAILED`."""
+        """Send one message, given as a header buffer and an optional payload buffer. `flags` are those of send(2).
+
+        `wait_ms` limits the wait for another thread that is sending. Return 1 on success, `layout.WIRE_LATER` if that
+        wait timed out or the socket would block, and `layout.WIRE_FAILED` on an error.
+        """
         head = buffers[0]
         data = buffers[1] if len(buffers) > 1 else b""
         head = bytes(head)

@@ -1,4 +1,4 @@
-"""The actions that copy tables or a database from an earlier point into the running cluster."""
+"""The web console's forms that restore tables or a database, as of an earlier time, into the running cluster."""
 
 from typing import Final
 

@@ -78,7 +78,11 @@ class WaitingEvent:
 
 
 class DumpLoader:
-    """Loads the statements of one dump file. `target` holds the import's lock, and `session` runs the statements."""
+    """Loads the statements of one dump file into the target server.
+
+    It uses two connections to that server: `session` runs the statements, and `target` holds the lock that excludes
+    other import commands.
+    """
 
     def __init__(
         self, target: ImportSession, session: DumpSession, record: ImportRecord, plan: MysqlPlan, database: str

@@ -73,7 +73,11 @@ def exclusive(server: MysqlServer, scope: str, *, wait: bool = False) -> Iterato
 
 @contextmanager
 def open_context(job: MysqlJob, *, locked: bool = True, wait: bool = False) -> Iterator[ImportContext]:
-    """Connect to both servers. Raise CommandError if the import has not begun, was aborted, or has another source."""
+    """Connect to an import's source and target, and read its saved state.
+
+    With `locked`, take the lock that excludes other import commands; with `wait`, wait for it instead of failing. Raise
+    CommandError if the import has not begun, was aborted, or began with a different source server.
+    """
     opening = exclusive(job.target, job.scope, wait=wait) if locked else job.target.session()
     with opening as target, job.source.session() as source:
         record = ImportRecord(target, job.scope)

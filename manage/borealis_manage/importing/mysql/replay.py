@@ -44,7 +44,8 @@ _TRUNCATE: Final = re.compile(rf"TRUNCATE\s+(?:TABLE\s+)?(?:({NAME})\s*\.\s*)?({
 def catch_up(context: ImportContext, seconds: float = math.inf, *, skip_statement: bool = False) -> int:
     """Apply the source's binlog, up to its current end, to the target. Return the number of changes applied.
 
-    With `skip_statement`, skip the statement at which the previous replay stopped.
+    Raise TimedOut if that takes more than `seconds`. With `skip_statement`, skip the statement at which the previous
+    replay stopped.
     """
     if not context.plan.replicated:
         return 0
@@ -101,7 +102,7 @@ def concerns(statement: LoggedStatement, tables: Collection[str]) -> bool:
 
 
 class Replay:
-    """Applies the source's binlog to the target in one pass. An instance cannot be reused after an error."""
+    """Applies the binlog of an import's source to its target. This object must be discarded after an error."""
 
     def __init__(self, context: ImportContext, position: BinlogPosition, *, skip_statement: bool) -> None:
         self._sitting = context

@@ -50,7 +50,10 @@ def choose_databases(source: ImportSession, named: str) -> list[str]:
 
 
 def check_source(source: ImportSession, databases: Sequence[str], *, by_dump: bool) -> None:
-    """Check the source's version, privileges and settings. Raise CommandError listing everything that must change."""
+    """Check the source's version, privileges and settings. Raise CommandError listing everything that must change.
+
+    `by_dump` means that the import only copies the rows, so the requirements for binlog replication do not apply.
+    """
     if source.version < (5, 7):
         raise InvalidArgument(
             "the source is older than MySQL 5.7",
@@ -165,7 +168,7 @@ def find_writers(source: ImportSession, databases: Sequence[str]) -> list[str]:
 
 
 def find_notes(source: ImportSession, target: ImportSession, databases: Sequence[str]) -> Iterator[str]:
-    """Yield a note for each omitted database or server setting in which the target will differ from the source."""
+    """Yield notes for the user on databases that are not imported, and on settings that differ on the target."""
     if others := [name for name in choose_databases(source, "") if name not in databases]:
         yield f"not imported: other databases: {name_some(others)}"
     old = read_settings(source)

@@ -128,7 +128,10 @@ _ROLES: Final = """
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Fact:
-    """One comparable definition from the catalog, such as a column or a grant, and the address of its object."""
+    """One definition from the system catalogs, such as a column or a grant, as text that can be compared.
+
+    `address` identifies its object by catalog and OID.
+    """
 
     definition: str
     address: Address
@@ -157,7 +160,8 @@ class Mismatch:
 def read_facts(session: Session, *, roles: Collection[str], master: str, maintain: bool) -> dict[str, Fact]:
     """Return the definitions of a database's objects, privileges and roles, keyed by a descriptive name.
 
-    `maintain` is whether both the source and the target support the MAINTAIN privilege.
+    Only the roles named in `roles` are described, except for `master`, the target's master user. `maintain` is whether
+    both the source and the target support the MAINTAIN privilege.
     """
     values = {"roles": list(roles), "master": master, "maintain": maintain, "lender": f"^{SCHEMA}_"}
     with session.transaction():

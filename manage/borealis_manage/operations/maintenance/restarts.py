@@ -63,7 +63,10 @@ def await_maintenance(client: ApiClient, name: str, progress: Progress, seconds:
 
 
 def maintenance_progress(cluster: Object) -> Verdict:
-    """Return the progress of the requested maintenance. Raise Refused if a pod fails to start with a new image."""
+    """Return the progress of the pending restarts and other maintenance that the user has asked to apply now.
+
+    Raise Refused if a pod fails to start with a new container image.
+    """
     if {ANNOTATION_APPLY, ANNOTATION_RETENTION}.isdisjoint(cluster["metadata"].get("annotations") or {}):
         return DONE
     clusters.require_running(cluster)

@@ -32,7 +32,11 @@ def record_address(member: Member, address: str) -> Member:
 def replace_address(
     member: Member, given: Argument, peers: Sequence[Member], progress: Progress, seconds: float
 ) -> None:
-    """Change the gateway address of `member`. Revert it and raise InvalidArgument if `peers[0]` cannot reach it."""
+    """Change the address at which the other regions (`peers`) reach the gateway of the region `member`.
+
+    `given` is the command option with the new address. The first peer tests it for at most `seconds`. If that fails,
+    restore the old address and raise InvalidArgument.
+    """
     witness = peers[0]
     region = member.region
     argument = Argument(given.name)

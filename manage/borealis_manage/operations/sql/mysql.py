@@ -120,7 +120,7 @@ def _read_answer(cursor: Cursor) -> Answer:
 
 @contextmanager
 def open_session(login: Login, trust: Trust | None) -> Iterator[MysqlSession]:
-    """Open a MySQL session. With `trust`, verify the server's certificate and host name.
+    """Open a MySQL session. If `trust` is given, verify the server's certificate against its CA and host name.
 
     Unlike the `mysql` client, this can verify the name even when it connects to another address, such as a tunnel.
     """

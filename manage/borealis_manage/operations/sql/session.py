@@ -51,7 +51,7 @@ def _parse_float(text: str) -> float | str:
 
 
 class SqlSession(Protocol):
-    """A connection in autocommit mode. A transaction that is open at its end is rolled back."""
+    """A database connection in autocommit mode. Closing it rolls back any explicit transaction that is still open."""
 
     @property
     def usable(self) -> bool:

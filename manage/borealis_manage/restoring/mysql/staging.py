@@ -132,7 +132,8 @@ class StagedTables:
     def _check_key(self, key: catalog.ForeignKey, whole: Mapping[TablePath, TablePath]) -> bool:
         """Check a foreign key between a restored table and a live table, and return whether it can be added.
 
-        Existing rows that violate it cause only a warning.
+        The keys of `whole` are the tables that are restored under their original names. Existing rows that violate the
+        foreign key cause only a warning.
         """
         if key.child in whole and key.parent in whole:
             return True

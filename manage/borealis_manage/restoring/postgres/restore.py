@@ -22,7 +22,10 @@ _OPTIONS: Final = (
 
 
 def describe_server(label: str, writer: WriterAddress, password: str, authorities: Path) -> Database:
-    """Return the connection parameters for a writer, with TLS verification."""
+    """Return the connection parameters for a writer, with TLS verification.
+
+    `label` names the server in messages, and `authorities` is the file with the trusted CA certificates.
+    """
     parameters = {
         "host": writer.certified,
         "hostaddr": writer.address,

@@ -80,7 +80,11 @@ def decide_reader_endpoint(
 def decide_custom_endpoint(
     live: Endpoint | None, writer: Endpoint, pods: Sequence[Pod], asked: CustomEndpoint, *, leaving: Collection[str]
 ) -> Endpoint:
-    """Return a custom endpoint: its serving members, regardless of lag. It never falls back to other instances."""
+    """Return the addresses for the user-defined endpoint `asked`: the serving instances that it selects.
+
+    Replication lag is ignored, and other instances are never substituted. `live` is the endpoint's current state, and
+    `leaving` names the pods that are about to be deleted.
+    """
     if live and live.epoch > heard_epoch(pods) > 0:
         return live
     writing = [p for p in pods if asked.type == ANY and p.ip in writer.addresses and not p.over]

@@ -1,4 +1,4 @@
-"""Render `status.operation`: the operation in progress, its step, and everything that waits."""
+"""Render `status.operation`: the running operation, such as an upgrade, its step, and the operations queued."""
 
 from dataclasses import replace
 from typing import Any

@@ -5,7 +5,8 @@
     EndingPods    the backup is complete, or there is none
     Stopped       no pod is left, except for storage nodes that clones read
 
-Invariant: a start removes the condition before it makes a pod, so the next stop never relies on this one's backup.
+Invariant: when the cluster starts again, the condition is removed before any pod is created. So a later stop never
+mistakes the backup of an earlier stop for its own.
 """
 
 from collections.abc import Iterator
@@ -28,7 +29,7 @@ def has_stop_begun(facts: Facts) -> bool:
 
 
 def is_backed_up(facts: Facts) -> bool:
-    """Return whether a stop is past its final backup, and no longer needs the materializer."""
+    """Return whether a stopping cluster has finished backing up its log, and no longer needs the materializer."""
     return facts.cluster.status.condition(STOP).reason in ("EndingPods", STOP)
 
 

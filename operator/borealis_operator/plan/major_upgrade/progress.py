@@ -4,7 +4,9 @@
     rehearsing -> (scheduled -> rehearsing ->) waiting -> switching          an upgrade, which may fail up to here
     starting -> analyzing -> completed                                       after `version_change` has seen its record
 
-A cut-over that is interrupted leads back to `rehearsing`, and the old version serves meanwhile.
+In `rehearsing`, the upgrader pod tries the upgrade on a copy. In `switching`, the writer stops and the upgrader writes
+the log record that changes the version. If that step is interrupted, the upgrade returns to `rehearsing`, and the old
+version serves meanwhile.
 """
 
 import math
@@ -132,7 +134,7 @@ def _await_turn(facts: Facts, agenda: Agenda, state: UpgradeState, status: Upgra
 
 
 def _describe_hold(facts: Facts) -> str:
-    """Return a message if a major upgrade's cut-over must wait for the maintenance window; otherwise empty.
+    """Return a message if the switch to a new major version must wait for the maintenance window; otherwise empty.
 
     An upgrade that was requested when the DBCluster was created does not wait for the window.
     """
@@ -180,7 +182,7 @@ def _finish(facts: Facts, state: UpgradeState) -> UpgradeState:
 
 
 def upgrade_events(facts: Facts, agenda: Agenda) -> Iterator[Announce]:
-    """Yield an Event when the cut-over starts or is interrupted, and when the upgrade completes or fails."""
+    """Yield an Event when the switch to a new major version starts or is interrupted, or when the upgrade ends."""
     before = read_upgrade_state(facts.cluster.status, UPGRADE)
     state = decide_state(facts, agenda, UPGRADE)
     if state is None or (before and before.step is state.step):

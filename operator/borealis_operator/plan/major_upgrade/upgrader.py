@@ -1,4 +1,7 @@
-"""Run one upgrader pod while there is a task for it, and coordinate the cut-over between it and the writer."""
+"""Run one upgrader pod while a major upgrade, its check or its undo needs it.
+
+This module also coordinates the cut-over, in which the writer stops and the upgrader takes over the volume.
+"""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -36,7 +39,7 @@ from borealis_operator.render.upgrader import render_upgrader_pod
 
 
 def upgrader_steps(a: InstancesAssessment) -> Iterator[Action]:
-    """Request the cut-over if it is due, delete lost or unneeded upgrader pods, and create a missing one."""
+    """Tell the upgrader to take over the volume when due. Delete lost or unneeded upgraders; create a missing one."""
     facts = a.facts
     config = a.storage.configuration.config
     assignment = find_admitted_assignment(facts, a.storage.agenda)
@@ -53,7 +56,7 @@ def upgrader_steps(a: InstancesAssessment) -> Iterator[Action]:
 
 
 def decide_departure(a: InstancesAssessment) -> AskDeparture | None:
-    """Return the request that stops the writer so that a ready upgrader can take over; None if it is not due."""
+    """Return the request that stops the writer for a major version change; None until the upgrader may take over."""
     facts = a.facts
     writer = a.facts.writer
     assignment = find_assignment(a.facts)
@@ -75,7 +78,7 @@ def decide_departure(a: InstancesAssessment) -> AskDeparture | None:
 
 
 def _ask_drain_rehearsal(facts: Facts, assignment: Assignment) -> Iterator[AskDeparture]:
-    """Ask the writer to test whether its logical slots' consumers catch up in time for the upgrade's cut-over.
+    """Ask the writer to test whether its logical replication clients would catch up before it stops for an upgrade.
 
     For an upgrade that waits for a maintenance window, the test runs only once the upgrade is due.
     """
@@ -98,7 +101,7 @@ def _is_lost(a: InstancesAssessment, pod: Pod) -> bool:
 
 
 def _render(facts: Facts, config: VolumeConfig, assignment: Assignment, *, lost: list[Pod]) -> dict[str, object]:
-    """Render the upgrader pod.
+    """Render the upgrader pod for the task in `assignment`, avoiding the nodes on which the `lost` pods have failed.
 
     It is placed where the first instance of the new version will be, so that this instance may find the new container
     image already pulled.

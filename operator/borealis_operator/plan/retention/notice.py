@@ -1,8 +1,8 @@
 """Decide the effective value of each retention setting, and substitute it into the spec that the pass uses.
 
-Invariant: a shorter retention takes effect only once condition `DeletionScheduled` has announced it for NOTICE_S,
-or a user has asked for it. The values in force are stored beside the volume, and the times in that condition. If
-either is lost, the notice period begins again.
+Invariant: a shorter retention takes effect only once condition `DeletionScheduled` has announced it for NOTICE_S, or a
+user has asked to apply it immediately. The values in effect are stored in a ConfigMap, and the due times in that
+condition. If either is lost, the notice period begins again.
 """
 
 import math
@@ -76,9 +76,9 @@ def _find_due_time(facts: Facts, setting: Setting, asked: Value) -> float:
 
 
 def _find_in_force(facts: Facts) -> dict[str, Value]:
-    """Return the retention values in effect after the last pass.
+    """Return the retention settings that are in effect, as the last reconcile pass recorded them in a ConfigMap.
 
-    They are inferred if an earlier release recorded none.
+    Without a valid record, as after an older release, they are inferred from the spec or from the running cluster.
     """
     cluster = facts.cluster
     record = facts.live("ConfigMap", record_name(cluster.name))

@@ -1,4 +1,4 @@
-"""The disks of a volume: the claim of each storage node, what fills it, and whether Kubernetes enlarges it."""
+"""Describes the PVC of each storage node: its size, its usage, and whether an expansion is in progress."""
 
 from collections import Counter
 from collections.abc import Iterable

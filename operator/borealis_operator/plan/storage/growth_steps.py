@@ -1,7 +1,7 @@
 """Plan the actions that grow or shrink a volume: expanding PVCs, and creating or deleting the PVCs of page nodes.
 
-Each action is planned again until it is done, and its Event follows it. An operator that crashes between two actions
-therefore repeats neither.
+Each pass plans only the actions that have not taken effect yet, and posts a Kubernetes Event after the action. So an
+operator that restarts after a crash repeats neither a completed action nor its Event.
 """
 
 from collections.abc import Iterator

@@ -1,8 +1,8 @@
 """Choose the zones of a volume: two storage nodes in each of three.
 
-The user names them, or the operator takes those with most Kubernetes nodes on which a storage pod and its disk may be.
-With fewer than three zones, stand-ins are used instead: placeholder names with no Kubernetes zone behind them, whose
-pods are only spread over nodes. The zones are chosen once, and stored in the volume configuration.
+Unless the user names the zones, the operator takes those with the most Kubernetes nodes that can host a storage pod and
+its disk. With fewer than three zones, stand-ins are used instead: placeholder names with no Kubernetes zone behind
+them, whose pods are only spread over nodes. The zones are chosen once, and stored in the volume configuration.
 """
 
 from collections import Counter

@@ -55,7 +55,7 @@ async def _purge_binlog(sessions: Sessions, first: str) -> None:
 
 
 async def _bound_slow_log(sessions: Sessions) -> None:
-    """Truncate the slow query log. A reader cannot truncate it, so it disables the log instead."""
+    """Truncate the table mysql.slow_log. On a read-only server, turn the slow query log off instead."""
     [(is_reader, logs)] = await sessions.rows("select @@global.super_read_only, @@global.slow_query_log")
     if not is_reader:
         await sessions.rows("truncate table mysql.slow_log")

@@ -84,7 +84,10 @@ def explain_schedule(code: Code) -> str:
 
 
 def explain_expressions(table: TableDefinition) -> str:
-    """Return the error for a nondeterministic function in a default, stored column or CHECK, or an empty string."""
+    """Return the error message for DDL whose expressions could have other values on replicas, or an empty string.
+
+    Defaults of added columns, stored generated columns and CHECK constraints must not use nondeterministic functions.
+    """
     for column in table.columns:
         if table.exists and column.was is None and (call := _find_unsteady(column.default)):
             return (
@@ -98,7 +101,10 @@ def explain_expressions(table: TableDefinition) -> str:
 
 
 def may_depend_on_zone(table: TableDefinition) -> bool:
-    """Return whether the statement may depend on the time zone, so that `explain_zone` must check it."""
+    """Return whether a CREATE or ALTER TABLE, parsed as `table`, might depend on the session's time zone.
+
+    This is a quick test. If it returns True, `explain_zone` must check the statement in full.
+    """
     return any(_list_computed(table)) or any(column.type == "timestamp" and column.was for column in table.columns)
 
 

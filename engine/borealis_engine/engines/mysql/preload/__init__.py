@@ -1,6 +1,7 @@
 """The MySQL-specific LD_PRELOAD library. It is loaded ahead of the generic one in `borealis_engine.instance.preload`.
 
-A file includes only lower layers, of which the last two are those of the other library:
+The C files form the layers below, highest first. A file may include only headers of lower layers. The last two layers
+belong to the generic library:
 
     calls | logins > checksums | gate | refusals | stubs > charges | rules > lease | pressure > preload
 """

@@ -41,7 +41,10 @@ class Variables:
     """The global variables of one server."""
 
     def __init__(self, sessions: Sessions, configuration: ServerConfiguration, defaults: Mapping[str, str]) -> None:
-        """Start tracking the global variables of a mysqld that is started with `configuration`."""
+        """Start tracking the global variables of a mysqld that is started with `configuration`.
+
+        `defaults` has the values to which variables revert when the user's setting is removed.
+        """
         self.configuration = configuration  # the most recently requested one
         self.created: Mapping[str, str] = {}  # the options that the database has stored; set before the start
         self._sessions = sessions

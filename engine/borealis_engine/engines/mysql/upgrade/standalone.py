@@ -47,9 +47,10 @@ class _StartupLog:
 async def run_standalone(
     binaries: MysqlBinaries, setup: InstanceSetup, conversion: Conversion, parameters: Mapping[str, str], *, remedy: str
 ) -> AsyncIterator[Sessions]:
-    """Run mysqld during the block, and then shut it down cleanly.
+    """Run mysqld without clients on the data directory being upgraded. Shut it down cleanly when the block ends.
 
-    Raise UpgradeBlocked with its errors and `remedy` if it refuses to start, and ServerDied if it crashes or is killed.
+    Raise UpgradeBlocked with mysqld's errors and the advice `remedy` if mysqld refuses to start, and ServerDied if it
+    crashes or is killed.
     """
     data = conversion.old
     folder = setup.run / "mysql"

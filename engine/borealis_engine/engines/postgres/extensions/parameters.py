@@ -1,4 +1,4 @@
-"""Chooses the libraries and parameters that extensions need. The functions read files, and block."""
+"""Chooses the preloaded libraries and server parameters that extensions need. The functions do blocking file I/O."""
 
 from collections.abc import Mapping
 from typing import Final

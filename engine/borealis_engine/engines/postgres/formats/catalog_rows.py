@@ -57,7 +57,7 @@ def read_name(row: bytes, database: bytes = b"") -> str:
 
 
 def read_parent(row: bytes) -> int:
-    """Return the parent in a row of pg_inherits."""
+    """Return the OID of the parent table (inhparent) from a row of pg_inherits."""
     return read_number(row, 4)
 
 

@@ -86,7 +86,7 @@ class DecodedRecord:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TransactionEnd:
-    """The content of a commit or an abort."""
+    """The parsed content of a transaction's commit or abort record in the WAL."""
 
     time_us: int  # since 2000
     xid: int
@@ -146,7 +146,10 @@ def read_number(data: bytes | bytearray, at: int, size: int = 4) -> int:
 
 
 def decode_record(start: Lsn, record: bytes) -> DecodedRecord:
-    """Decode a WAL record, like DecodeXLogRecord in xlogreader.c. The main data may be truncated."""
+    """Decode the WAL record at LSN `start`, like DecodeXLogRecord in xlogreader.c.
+
+    `record` need not be complete: it may end inside the main data, which is a record's last part.
+    """
     headers_end, xid, info, _ = HEADER.unpack_from(record)
     at = HEADER.size
     blocks = dict[int, BlockReference]()

@@ -1,8 +1,8 @@
 """The feed: an emulated walsender on a Unix socket that serves the volume's WAL to this instance's PostgreSQL.
 
-PostgreSQL sees an ordinary primary. Invariants: only bytes that the `RecordStream` has passed are
-sent, and each timeline ends for the receiver exactly where the next one forks off. While commits keep coming, the
-native library sends them (`client.log.feed_lender`).
+PostgreSQL sees an ordinary primary. Invariants: only WAL of complete, durable records (from `RecordStream`) is sent,
+and each timeline ends for the receiver exactly where the next one forks off. While commits keep coming, the C fast path
+sends their WAL (`client.log.feed_lender`).
 """
 
 import asyncio

@@ -4,8 +4,9 @@ A backend whose wait for the synchronous standby is cancelled or terminated stop
 before the volume has it; after a cancellation it is even acknowledged, with a WARNING. Any user can cause this
 (statement_timeout). The commit is already in PostgreSQL's WAL, so it is safe once the durable LSN covers that WAL.
 
-Invariant: this happens within a time bound, or the leadership ends. So readers and later clients see only what a quorum
-holds. A forged log message only makes the guard check once more.
+Invariant: such a commit becomes durable within a time limit, or the leadership ends. So readers and later clients see
+only what a quorum holds. Cancelled waits are detected in the server log, where a forged message only causes an extra
+check.
 """
 
 import asyncio

@@ -29,7 +29,10 @@ TIMEOUT: Final = aiohttp.ClientTimeout(total=None, connect=SILENCE_S, sock_read=
 
 
 class InstanceWatch:
-    """Keeps one status stream open to each instance. `on_change` is called after every update of the route."""
+    """Streams the status of each instance into `route`, which tracks the writer that the proxy connects to.
+
+    `on_change` is called after every update of `route`.
+    """
 
     def __init__(self, route: Route, tls: Tls, on_change: Callable[[], None]) -> None:
         self._route = route
@@ -39,7 +42,10 @@ class InstanceWatch:
         self._renewed = asyncio.Event()
 
     def set_instances(self, instances: Mapping[str, str]) -> None:
-        """Set the instances to watch (see `ProxySettings.instances`). Streams of remaining instances stay open."""
+        """Set the instances to watch. Status streams stay open for those that are still listed.
+
+        `instances` maps the address of each instance's pod to the address of its Service, or to an empty string.
+        """
         self._instances = instances
         self._renewed.set()
 

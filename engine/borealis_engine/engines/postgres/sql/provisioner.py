@@ -32,14 +32,17 @@ class PostgresProvisioner:
             await apply_spec(self._sql_address, spec)
 
     async def keep_master(self, spec: DatabaseSpec) -> None:
-        """Restore the master user's access, and log if its password was changed."""
+        """Undo SQL changes that lock the master user out. Log a warning if the password had to be restored."""
         with sql_errors():
             before, self._verifier = self._verifier, await keep_master(self._sql_address, spec, self._verifier)
         if before and before != self._verifier and not spec.inherited:
             log.warning("the master user's password was changed by SQL; restored the password from the Secret")
 
     async def keep_declared(self, spec: DatabaseSpec) -> Mapping[str, str]:
-        """Apply the declared databases and roles, using the master user's privileges."""
+        """Apply the cluster's Database and DatabaseRole objects to the server, with the master user's privileges.
+
+        Return each object's error message, which is empty on success, keyed by the object's digest.
+        """
         with sql_errors():
             return await keep_declared(self._sql_address, spec)
 

@@ -1,4 +1,4 @@
-"""PostgreSQL's driver and statements for the agent's tests. `testing.dialect.Dialect` describes each member."""
+"""The PostgreSQL driver and SQL statements for the agent's tests. This implements `testing.dialect.Dialect`."""
 
 import psycopg
 from psycopg import errors

@@ -1,6 +1,7 @@
 """Restores what pg_upgrade does not carry over, before the upgraded database is published to the volume.
 
-These sessions run as the superuser in users' databases, so the precautions of `extensions.creation` apply.
+The statements run as the superuser in users' databases. As in `extensions.creation`, they must not trust settings or
+schemas that a user controls.
 """
 
 from collections.abc import AsyncIterator, Collection, Mapping
@@ -83,7 +84,10 @@ async def find_reordered(connection: Session, name: str, database: DatabaseSurve
 
 
 async def carry_database(connection: Session, database: DatabaseSurvey, *, source: int) -> None:
-    """Restore Borealis's functions, the owners of extensions and publications, and the state of subscriptions."""
+    """Restore what pg_upgrade has lost in one database. `source` is the major version before the upgrade.
+
+    This covers Borealis's functions, the owners of extensions and publications, and the state of subscriptions.
+    """
     await connection.execute("set session_replication_role = replica")  # no event trigger fires
     for definition in database.functions:
         await connection.execute(definition.encode())

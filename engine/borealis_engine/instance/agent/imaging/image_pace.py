@@ -21,7 +21,8 @@ class ImagePace:
         """Create the schedule for one data directory's page images.
 
         `database` is the size of the page image from which the directory was built, and `buffers` the size of the
-        database server's buffer pool, both in bytes.
+        database server's buffer pool, both in bytes. `alignment` is the size of the segments in which the volume frees
+        log.
         """
         self.rests = False  # whether the log has (almost) stopped growing
         self.wanted = NOWHERE  # a starting instance waits for an image that reaches this LSN; 0 if none does

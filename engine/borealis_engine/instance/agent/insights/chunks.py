@@ -1,6 +1,7 @@
-"""The last hour of an instance's performance history, in memory as chunks. The caller supplies the time.
+"""Keeps the last hour of an instance's performance history in memory, in chunks that each cover a span of time.
 
-Invariant: their number and size are bounded whatever the sessions and the clock do.
+The caller supplies the time. Invariant: the number and size of the chunks are bounded, regardless of the database's
+workload and of jumps of the clock.
 """
 
 import secrets
@@ -63,7 +64,7 @@ class RecentChunks:
         self._promotions.clear()
 
     def pack_open(self) -> dict[ChunkName, bytes]:
-        """Return the serialized open chunk, keyed by its name; an empty dict if no chunk is open."""
+        """Serialize the chunk of performance history being recorded. Return {name: bytes}, or {} if there is none."""
         if self.open_name is None:
             return {}
         chunk = HistoryChunk(

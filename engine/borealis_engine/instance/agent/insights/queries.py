@@ -18,7 +18,10 @@ from borealis_engine.instance.agent.load.history import LoadHistory
 
 
 def are_statements_public(settings: Settings, config: VolumeConfig) -> bool:
-    """Return `spec.publicStatements`. Its default is true only for a volume that an earlier release has created."""
+    """Return whether clients without a token may see SQL text in the database load report (`spec.publicStatements`).
+
+    The default is true only for a volume that was created by a release from before that setting.
+    """
     if settings.public_statements is None:
         return not config.private_statements
     return settings.public_statements is True
@@ -37,14 +40,17 @@ class InsightQueries:
         return bool(self._token) and hmac.compare_digest(token.encode(errors="replace"), self._token.encode())
 
     async def read_load(self, _: Mapping[str, str], token: str) -> LoadReport:
-        """Return the load of the last minutes."""
+        """Return the recent database load. SQL text is hidden unless it is public or `token` is valid."""
         report = self._load.report(time.monotonic())
         if self._load.is_public() or self._is_authorized(token):
             return report
         return replace(report, recent=hide_statements(report.recent))
 
     async def read_history(self, query: Mapping[str, str], token: str) -> HistoryPage:
-        """Return one page of history. Raise PermissionError for a wrong token, and ValueError for a malformed query."""
+        """Return one batch of the performance history between the times `since` and `until` in `query`.
+
+        Raise PermissionError for a wrong token, and ValueError for a malformed query.
+        """
         if not self._is_authorized(token):
             raise PermissionError(f"send the value of this pod's {ENV_INSIGHTS_TOKEN} in the header {TOKEN_HEADER}")
         now = int(time.time())

@@ -18,7 +18,10 @@ from borealis_engine.volume.client.members import Members
 def list_replica_collection(
     attachment: Attachment, replica: Replica, members: Members
 ) -> list[Coroutine[Any, Any, None]]:
-    """Return the collection tasks of every instance. In a secondary region, readers also measure database sizes."""
+    """Return the tasks that collect database statistics on every instance, whatever its role.
+
+    A secondary region has no writer, so its readers also measure database sizes.
+    """
     context = _make_context(attachment, replica)
     in_secondary = replace(context, role=lambda: context.role() if members.config.is_secondary else None)
     survey = _make_survey(in_secondary, replica, lambda: attachment.where)
@@ -28,9 +31,10 @@ def list_replica_collection(
 def list_writer_collection(
     attachment: Attachment, replica: Replica, log_end: Callable[[], object]
 ) -> list[Coroutine[Any, Any, None]]:
-    """Return the statistics tasks that only the writer runs.
+    """Return the tasks that collect database statistics on the writer only.
 
-    They read users' objects, so they are among the tasks that are suspended after repeated writer failures.
+    They read users' objects, which could be what crashes the server, so the agent suspends them after repeated writer
+    failures. `log_end` returns a value that changes whenever the log grows, so that an unchanged database is skipped.
     """
     context = _make_context(attachment, replica)
     return [run_queries(context, Role.WRITER), _make_survey(context, replica, log_end).run()]

@@ -41,7 +41,7 @@ async def await_peer(
 
 
 async def fetch_host_patterns(session: aiohttp.ClientSession, address: str, tls: Tls) -> Sequence[str] | None:
-    """Return the host patterns of the accounts on the writer at `address`; None if they cannot be fetched."""
+    """Fetch the host parts of the MySQL accounts (user@host) from the writer at `address`; None on failure."""
     if session.closed:  # the relay has ended
         return None
     try:

@@ -2,7 +2,8 @@
 
 Invariant: a waiting write or fetch continues once there is space, or once none can be freed. Only then can it fail.
 
-A pod's second server, such as that of a backtrack, shares the disk. Each keeper then frees space for both.
+A pod may run a second database server on the same disk, as during a backtrack. Each data directory has its own
+`CacheKeeper`, which then frees space for both servers.
 """
 
 import asyncio
@@ -112,7 +113,7 @@ class CacheKeeper:
             self._end_round()
 
     async def await_space(self, size: int) -> int:
-        """Wait until the agent can write `size` bytes. Return how many are free for pages then.
+        """Wait until the agent can write `size` bytes to the disk. Return the bytes then available for fetched pages.
 
         Raise OSError if the disk stays full.
         """
@@ -204,7 +205,7 @@ class CacheKeeper:
             await self._nap.sleep(backoff.next_pause())
 
     def _measure_disk(self) -> None:
-        """Measure the free disk space, and publish the resulting limits to the preloaded library."""
+        """Measure the free disk space, and pass the resulting write limits to the server's LD_PRELOAD library."""
         self._disk = DiskSpace.of(self._faults.map.data)
         self._limits = SpaceLimits.of(self._disk)
         self._head.ample = self._limits.ample

@@ -1,4 +1,7 @@
-"""The socket on which the processes of a database server ask for deferred files (preload/deferred_files.c)."""
+"""Serves the socket on which the database server asks the agent to create a table's file on first use.
+
+The requests come from the server's LD_PRELOAD library (preload/deferred_files.c).
+"""
 
 import errno
 import os
@@ -20,7 +23,11 @@ Report: TypeAlias = Callable[[str, Callable[[], Awaitable[object]]], None]  # ge
 def answer_file_requests(
     missing: MissingPages, deferred: DeferredFiles, report: Report
 ) -> AbstractAsyncContextManager[None]:
-    """Return a context manager that serves the server's requests to create on-demand files, if there are any."""
+    """Return a context manager that creates table files from the page image when the server first uses them.
+
+    It does nothing unless `deferred`, which tracks the files not created yet, is active. If the image cannot be read,
+    `report` is called with a message and a function that retries the request.
+    """
 
     async def answer(handle: Callable[[str], Awaitable[None]], path: str) -> None:
         try:

@@ -1,4 +1,7 @@
-"""The structures that the agent shares with the preloaded library, and its functions (preload/missing_map.h)."""
+"""The ctypes declarations for the shared memory that records which pages are on the local disk.
+
+They mirror the structures and functions of the database server's LD_PRELOAD library (preload/missing_map.h).
+"""
 
 import ctypes
 import struct
@@ -25,14 +28,14 @@ Bits: Final = ctypes.c_uint64 * (EXTENT_PAGES // 64)
 
 
 class Bit(IntEnum):
-    """The per-page bitmaps in the shared map that the agent reads."""
+    """A page's state bits in shared memory: a process has begun to write it to the local disk, or it is there."""
 
     CLAIMED = 0
     PRESENT = 1
 
 
 class GrowthRefusal(IntEnum):
-    """Which files a process of the server may not enlarge further."""
+    """The files that the database server may not enlarge while space is short: none, temporary files, or all."""
 
     NOTHING = 0
     TEMPORARY = 1
@@ -44,7 +47,10 @@ def _numbers(names: str) -> list[tuple[str, Any]]:
 
 
 class Head(ctypes.Structure):
-    """The header of the C `struct map`: all fields before its table of processes."""
+    """The header of the shared memory that records which pages are on the local disk.
+
+    It mirrors the fields of the C `struct map` that precede the table of processes.
+    """
 
     _fields_ = (
         ("magic", ctypes.c_char * 16),
@@ -61,7 +67,7 @@ class Head(ctypes.Structure):
 
 
 class ExtentPages(ctypes.Structure):
-    """`struct pages` of preload/resident_pages.c: some pages of an extent."""
+    """A set of pages in one extent, as inode, extent number and bitmap (`struct pages`, preload/resident_pages.c)."""
 
     _fields_ = (*_numbers("inode number"), ("bits", Bits))
 

@@ -39,8 +39,10 @@ async def warm_up(
 ) -> None:
     """Warm the disk cache: first fetch the pages that the writer had in memory, then all other missing pages.
 
-    The second step is skipped on a small disk and in a copy-on-write clone. `on_warm` is called after the first step,
-    even if it has failed. The second step starts `fill_delay_s` seconds later.
+    The second step is skipped on a small disk and in a clone that shares its source's pages. `on_warm` is called after
+    the first step, even if it has failed. The second step starts `fill_delay_s` seconds later.
+
+    Nothing is fetched before the event `serving` is set. `halt` stops the server if pages of its page image are lost.
     """
     await serving.wait()  # until then, replay needs the CPU and the storage nodes
     with suppress(BlobUnavailable, ManifestMalformed, OSError):  # The server asks for them if it needs them

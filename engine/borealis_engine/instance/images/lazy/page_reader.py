@@ -25,7 +25,10 @@ TABLES: Final = 4096  # chunk tables that are cached, of 1 KiB each
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LayerPart(Generic[File]):
-    """The pages to read from one layer (a group of a file's pages stored together in a blob), given as bitmaps."""
+    """A request for some pages of one layer, which holds the pages of an extent that one page image has written.
+
+    `wanted` and `shown` are bitmaps of pages.
+    """
 
     file: File
     extent: int
@@ -52,8 +55,8 @@ def locate_pages(
 ) -> Iterator[LayerPart[File]]:
     """Yield the locations of an extent's `wanted` pages, one for each stored group of pages (layer) that has any.
 
-    `wanted` is a bitmap, and selects all pages by default. Pages in the bitmap `shown` are read too if they are stored
-    in the same chunk as a wanted page.
+    `wanted` is a bitmap, and selects all pages by default. A few adjacent pages are stored and read as a unit. The
+    bitmap `shown` selects the pages that are returned too if they share such a unit with a wanted page.
     """
     for layer, live in layers:
         if pages := live & wanted:

@@ -122,7 +122,10 @@ class FetchWorker:
         return bool(self._wires)
 
     def recover(self, code: int) -> bool:
-        """Handle a result code of the native library. Return whether a retry may succeed. This blocks."""
+        """Handle a failed page fetch of the C library: open a missing connection, or close broken ones. This blocks.
+
+        `code` is the fetch's result. Return True if a connection was opened, so that a retry may succeed.
+        """
         node = self.state.node
         if code == layout.PAGES_NO_WIRE and self._connect(node):
             return True

@@ -78,7 +78,7 @@ class HashTable:
         return found
 
     def list_nodes(self, codec: RecordCodec) -> Lookup[list[Piece]]:
-        """Return the index pages and the buckets."""
+        """Return the locations in blobs of all parts of this hash table: its buckets, and the pages that index them."""
         buckets = yield from self._find_buckets(codec, range(self.buckets))
         return [*self.index, *buckets.values()]
 
@@ -117,7 +117,7 @@ class HashTable:
         return replace(self, index=tuple(index.values()))
 
     def _find_stranded(self, emptied: frozenset[str]) -> Lookup[list[int]]:
-        """Return the buckets to rewrite so that no part of this hash table remains in the `emptied` blobs.
+        """Return the hash buckets to rewrite so that none remains in `emptied`, the blobs that are being compacted.
 
         These are the buckets stored in those blobs. For each index page stored there, one of its buckets is included
         too, because rewriting a bucket also rewrites its index page.

@@ -115,7 +115,7 @@ class Contents:
 
     @property
     def uid(self) -> str:
-        """The uid of the backup."""
+        """The ID that distinguishes backups of clusters with the same name. A backup's folder is `<name>/<uid>`."""
         return self.folder.split("/")[1]
 
     @property
@@ -125,7 +125,11 @@ class Contents:
 
     @property
     def end(self) -> Lsn:
-        """The end LSN of the last contiguous range of log, or of the range being written."""
+        """The LSN at which the backup's log ends.
+
+        If the log has gaps, this is the end of its last contiguous range or, after `put_log`, of the range that
+        contains the uploaded segment.
+        """
         return self._last.end
 
     async def read(self) -> None:
@@ -155,7 +159,7 @@ class Contents:
         return count, size
 
     async def list_blobs(self) -> set[str]:
-        """Return the names of all blobs that are currently in the store."""
+        """List the object store, and return the object names of all blobs in this backup."""
         return {place async for page in self.blobs.scan() for place in page}
 
     async def put_history(self, history: History) -> None:
@@ -214,7 +218,10 @@ class Contents:
         await self.store.delete([self.folder + each for each in names])
 
     async def find_marked_end(self) -> Lsn:
-        """Return the LSN up to which the log was backed up according to the progress markers; 0 without a marker."""
+        """Return the highest LSN in the backup's progress markers; 0 if there is none.
+
+        A progress marker is an object in which the backup process records how far it has uploaded the log.
+        """
         return max(map(_parse_mark, await _list(self, MARKS)), default=Lsn(0))
 
     async def exists(self) -> bool:
@@ -226,7 +233,10 @@ class Contents:
         return True
 
     async def about(self) -> About:
-        """Return the description of the cluster. Raise ObjectMalformed if it cannot be read."""
+        """Read the backup's metadata, such as the cluster's name, SQL engine and major version.
+
+        Raise ObjectMalformed if it is damaged.
+        """
         raw = await self.store.get(self.folder + ABOUT)
         try:
             return parse_stored(About, json.loads(raw))
@@ -317,7 +327,10 @@ class Contents:
             raise ObjectMalformed(f"{name} is damaged: {error}") from error
 
     async def _read_histories(self, *, may_repeat: bool = True) -> None:
-        """List the epoch histories, and read the newest one unless it is cached."""
+        """List the backup's epoch history objects, and read the newest one unless it is cached.
+
+        With `may_repeat`, retry once if the backup process replaces that object between the listing and the read.
+        """
         old = frozenset(self.epochs)
         names = await _list(self, HISTORIES)
         self.epochs = {_parse_epoch(self.folder + name) for name in names} | (self.epochs - old)

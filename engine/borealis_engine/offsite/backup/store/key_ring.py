@@ -33,9 +33,10 @@ async def read_key_ring(contents: Contents) -> WrappedRing | None:
 
 
 async def keep_key_ring(contents: Contents, ring: WrappedRing, version: tuple[int, int]) -> WrappedRing:
-    """Store the key ring of configuration `version`, unless it or a newer one is stored. Delete all other rings.
+    """Store the wrapped data keys `ring` in the backup, unless it already has that key ring or a newer one.
 
-    Return the ring that remains in the backup.
+    `version` is the generation and revision of the volume configuration that contains `ring`. Delete all other key
+    rings, and return the one that remains.
     """
     data = ring.to_json().encode()
     names = await _list_rings(contents)

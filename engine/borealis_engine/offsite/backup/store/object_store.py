@@ -174,7 +174,11 @@ class ObjectStore:
 
     @contextmanager
     def _mapping_errors(self, failure: str, remedy: str = "", *, missing: str = "") -> Iterator[None]:
-        """Convert errors of the `obstore` client inside the block to StoreFailed. The block must not await."""
+        """Convert errors of the `obstore` client inside the block to StoreFailed. The block must not await.
+
+        The message begins with `failure`, and ends with the advice `remedy` unless a more specific one is known. If an
+        object is not found and there is no advice, raise ObjectMissing with the message `missing`.
+        """
         try:
             yield
         except KeyboardInterrupt:

@@ -25,7 +25,10 @@ class _Transfer:
 
 
 class SpillAnswers:
-    """Serves one node's requests for spilled pages. It raises StoreError, which `Pages.answer` maps to refusals."""
+    """Handles the requests that instances send to this storage node to store and read spilled pages.
+
+    Failures raise StoreError, which the caller (`Pages.answer`) turns into an error response.
+    """
 
     def __init__(self, blobs: PrivateBlobs, keeper: SpillKeeper, metrics: StorageMetrics) -> None:
         self._blobs = blobs

@@ -62,7 +62,8 @@ def ends(start: int, log: bytes | bytearray | memoryview) -> list[int]:
 def scan(start: Lsn, tail: bytes, *, may_pad: bool = True) -> LogEnd | None:
     """Find the end of the last complete record in `tail`, the log from `start` on. This implements `core.tail.Scan`.
 
-    The tail may begin inside a record. The magic bytes occur only at the beginning of a record.
+    The tail may begin inside a record. Records are found by a marker that occurs only at their start. With `may_pad`, a
+    segment switch record counts as complete even if some of its zero padding is missing.
     """
     first = tail.find(_MAGIC)
     found = ends(start + first, tail[first:]) if first >= 0 else []

@@ -75,7 +75,7 @@ def _twin_timelines(atlas: Atlas) -> None:
 
 
 def _seeded_twice(atlas: Atlas) -> None:
-    """Restart a secondary's gateway after its initial copy of the primary, before the operator has recorded that.
+    """Restart a secondary's gateway after it has copied the primary's page image, but before the operator knows.
 
     The restarted gateway then tries to initialize a volume that already has log.
     """

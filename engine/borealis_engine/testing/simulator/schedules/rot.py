@@ -45,7 +45,7 @@ class Rot:
         )
 
     def draw(self, dice: Random, seconds: float) -> list[tuple[float, Fault]]:
-        """Return some faults, each with the time when it happens."""
+        """Return random disk faults for a run that lasts `seconds`, each with its simulation time."""
         count = dice.randint(1, 6) if self._kinds else 0
         return [(dice.uniform(0.3, seconds), dice.choice(self._kinds)) for _ in range(count)]
 
@@ -76,8 +76,9 @@ class Rot:
     def _log(self) -> None:
         """Corrupt a range of one member's log, provided that another member has it and its surroundings intact.
 
-        For log above the durable LSN that all members have recorded, the intact copy must be on one designated member.
-        Only a member that is in service can send such log, so members that depended on each other could not recover.
+        A damaged member can supply only log that it knows to be durable, so two damaged members could wait for each
+        other forever. Log that not all members know to be durable therefore always stays intact on one designated
+        member.
         """
         random = self._world.random
         members = self._members()
@@ -139,7 +140,7 @@ class Rot:
         return node if len(lost) < LOST else None
 
     def _forget(self) -> None:
-        """Let a member lose power and the last batches that its disk had reported as durable."""
+        """Simulate a power failure in which a member's disk loses its latest writes, although they were synced."""
         self._liar.crash()
         self._liar.disk.forget()
         self._world.note(self._liar.name, "forgets", self._liar.disk.state.flush)

@@ -1,7 +1,7 @@
 """The interface to an SQL engine's log format: where its records end, and when they were committed.
 
-Each SQL engine implements `LogFormat` without input or output. The client gets it as an argument. No method is called
-for a commit of the writer: elections, readers, backups and restores use it.
+Each SQL engine implements `LogFormat` without I/O, and passes it to the volume's client library. It is used by
+elections, readers, backups and restores, but never on the writer's commit path.
 """
 
 from dataclasses import dataclass
@@ -25,7 +25,10 @@ class RecordScan(Protocol):
 
 
 class CommitScan(Protocol):
-    """Finds the LSN for a point in time. Log is passed in without a gap, in pieces that end with records or pages."""
+    """Scans the log for the LSN that corresponds to a point in time.
+
+    The log must be passed in contiguous parts, each of which ends at a record boundary or a log page boundary.
+    """
 
     @property
     def end(self) -> Lsn:
@@ -36,7 +39,7 @@ class CommitScan(Protocol):
         """Whether the scan has seen a transaction that ended after the target time, so that `end` is final."""
 
     def receive_data(self, data: bytes) -> None:
-        """Scan the next bytes."""
+        """Scan the next part of the transaction log for commit timestamps."""
 
 
 class LogFormat(Protocol):
@@ -57,7 +60,7 @@ class LogFormat(Protocol):
         """
 
     def with_alignment(self, alignment: int) -> "LogFormat":
-        """Return this log format with the `alignment` that is recorded in an existing volume's page images."""
+        """Return this log format with a segment size of `alignment` bytes, as an existing volume's images record it."""
 
     def find_end(self, start: Lsn, tail: bytes, *, may_pad: bool = True) -> LogEnd | None:
         """Return the last LSN in `tail`, the log from `start` on, at which a new writer can continue the log.
@@ -67,10 +70,10 @@ class LogFormat(Protocol):
         """
 
     def scan_records(self, start: Lsn) -> RecordScan:
-        """Begin a scan for record ends at `start`, a multiple of `page`."""
+        """Begin a scan for record boundaries at the LSN `start`, which must be a multiple of the log's page size."""
 
     def scan_commits(self, start: Lsn, until: datetime) -> CommitScan:
-        """Begin a scan for the last commit at or before a time. A record ends at `start`."""
+        """Begin a scan for the last commit at or before the time `until`. `start` must be a record boundary."""
 
     def begun_epochs(self, history: History, durable: Lsn) -> History:
         """Return the epochs that a replica can switch to. The last is omitted if too little of its log is durable."""
@@ -78,7 +81,10 @@ class LogFormat(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Relocation:
-    """Generated log that lets a stopped server's files continue at a different LSN, after a backtrack or in a clone."""
+    """The result of moving a cleanly shut down data directory to a new log position, for a backtrack or a clone.
+
+    It holds the generated log that a server must replay to start at that position.
+    """
 
     log: bytes  # from that position up to `end`
     redo: Lsn  # replay begins here

@@ -24,7 +24,7 @@ class LogUntil:
         self.history = history[:count]
 
     def order(self) -> list[Member]:
-        """Return the members to ask, best first."""
+        """Return the storage nodes in the order in which to try them for reading the log."""
         return self._source.order()
 
     def demote(self, member: Member) -> None:

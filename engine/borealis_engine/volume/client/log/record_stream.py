@@ -32,7 +32,10 @@ SILENCE_S: Final = 1.25  # a node that is silent for this long wakes the idle ag
 
 
 class RecordStream:
-    """Reads the log for one reader. The public fields track the state of the volume and the reader's progress."""
+    """Reads the volume's log for one consumer, such as a replica, a backup or a restore.
+
+    The public attributes track the volume's epoch history and durable LSN, and the consumer's progress.
+    """
 
     def __init__(self, source: LogSource, log: LogFormat, *, history: History, durable: Lsn) -> None:
         self.log = log
@@ -60,7 +63,10 @@ class RecordStream:
 
     @property
     def begun(self) -> History:
-        """Return the epochs that have enough durable log for a replica to switch to them."""
+        """Return the part of the epoch history that may be exposed to a replica.
+
+        PostgreSQL sees epochs as timelines, and must not learn of the newest one before its first record is durable.
+        """
         return self.log.begun_epochs(self.history, self.durable)
 
     @property
@@ -72,7 +78,7 @@ class RecordStream:
         return is_resting() and self._silence is not None
 
     def fork(self) -> "RecordStream":
-        """Return a stream of the same log for another reader."""
+        """Return a new stream of the same log, with an independent read position."""
         return RecordStream(self._source, self.log, history=self.history, durable=self.durable)
 
     def expect(self, end: Lsn) -> None:
@@ -87,9 +93,10 @@ class RecordStream:
         self.learn_durable(*await self._source.find_durable(self.durable))
 
     def learn_durable(self, history: History, durable: Lsn) -> None:
-        """Record a node's history and durable LSN if they are the newest so far.
+        """Record the epoch history and durable LSN that a storage node has reported, if they are the newest so far.
 
-        Epochs are compared first, because the durable LSN of an older epoch may lie above the start of the newer one.
+        A report from a later epoch is newer even if its LSN is lower, because an epoch may start below the durable LSN
+        that was reported in the previous one.
         """
         self.heard_at = time.monotonic()
         self._adopt_if_newer(history, durable)
@@ -127,7 +134,7 @@ class RecordStream:
         return open_lender(self._source, replica, self.log)
 
     def learn_lent(self) -> None:
-        """Update the position fields with the log that the native library has sent to the replica."""
+        """Advance this stream's LSN attributes past the log that the C fast path has sent directly to the replica."""
         if self._lender is not None:
             self._lender.report_now()
 
@@ -137,8 +144,8 @@ class RecordStream:
         An empty piece is a keepalive from the storage node. Raise LogGone if no node serves the requested log, and at
         least one reports that the volume has dropped it.
 
-        With a `lender`, the C library may send log directly to the replica, and that log is not yielded. This object's
-        position attributes then lag by up to one polling interval (LOOK_S).
+        `lender` hands the connection to the C fast path, which may then send log directly to the replica, and that log
+        is not yielded. This object's position attributes then lag by up to one polling interval (LOOK_S).
         """
         cutter = Cutter(passed=start, log=self.log, whole=self.whole)
         backoff = Backoff(RETRY_S)
@@ -165,7 +172,11 @@ class RecordStream:
     async def _pieces_of(
         self, member: Member, cutter: Cutter, lender: FeedLender | None
     ) -> AsyncGenerator[RecordPiece, None]:
-        """Yield pieces for as long as one member serves. Raise LogGone if it has dropped the log."""
+        """Yield log from one storage node until it fails or stalls. Raise LogGone if it no longer retains the log.
+
+        `cutter` holds the read position, and splits the log at record boundaries. With `lender`, the C fast path may
+        send the log directly to the replica.
+        """
         source = lender or self._source
         try:
             async with self._checking_for_lag(member), aclosing(source.follow_log(member, cutter.start)) as feeds:
@@ -210,7 +221,10 @@ class RecordStream:
                 progress = clock()
 
     def _learn_progress(self, history: History, state: FollowerState) -> bool:
-        """Record the native library's progress. Return whether the node's `history` still has the newest epoch."""
+        """Update this stream's LSN attributes from `state`, which says how far the C fast path has forwarded the log.
+
+        Return whether `history`, as reported by the storage node being read, still ends with the newest known epoch.
+        """
         self.learn_durable(history, Lsn(state.durable))
         self.passed = max(self.passed, Lsn(state.passed))
         self.whole = max(self.whole, Lsn(state.passed))

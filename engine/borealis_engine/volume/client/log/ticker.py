@@ -53,7 +53,11 @@ class Ticker:
         self.on_tick()
 
     def review(self) -> None:
-        """Leave idle mode if an input has created work, or enter it once all members have answered a heartbeat."""
+        """Adjust the timer after the leader's state machine has handled an event.
+
+        Regular ticks resume if there is new work. On an idle volume, the timer is reduced to heartbeats once all
+        members have answered one.
+        """
         core = self._core
         if core.end != self._end:
             self._is_idle = False

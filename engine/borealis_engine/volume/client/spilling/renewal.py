@@ -33,9 +33,10 @@ class Renewal:
     """Periodically renews the lease on an instance's spilled blobs on one storage node."""
 
     def __init__(self, id: MemberId, ledger: Ledger, connections: Connections, uploading: Container[str]) -> None:
-        """Prepare to renew the lease on the spilled blobs that storage node `id` holds.
+        """Prepare to keep this instance's spilled blobs on storage node `id` from expiring.
 
-        `uploading` contains the blobs whose upload is in progress. The node may have them before `ledger` lists them.
+        `ledger` is the instance's record of which nodes hold each blob. `uploading` contains the blobs whose upload is
+        in progress, which the node may have before `ledger` lists them.
         """
         self.changed = asyncio.Event()  # set when there are changes to send to the node
         self._id = id
@@ -48,7 +49,10 @@ class Renewal:
         self._failing_since: float | None = None
 
     async def run(self) -> None:
-        """Keep renewing the lease while the node holds spilled blobs of this instance, or changes remain to be sent."""
+        """Periodically extend the expiry of this instance's spilled blobs on the storage node.
+
+        Return once the node holds none of them, and has been told of all blobs that it may delete.
+        """
         while self._host.copies or self._host.untold:
             await asyncio.sleep(GATHER_S)
             self.changed.clear()
@@ -84,9 +88,9 @@ class Renewal:
                 )
 
     async def _compare(self, conversation: Conversation) -> None:
-        """Compare the node's spilled blobs with the local records.
+        """Compare the spilled blobs on the storage node with those that this instance expects there.
 
-        Mark missing ones as lost, and delete unknown ones.
+        Mark the copies that the node lacks as lost, and let it delete the blobs that the instance does not know.
         """
         expected = set(self._host.copies)
         listed = await list_spill(conversation, self._ledger.lease)

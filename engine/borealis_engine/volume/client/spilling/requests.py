@@ -1,6 +1,7 @@
-"""Requests for blobs of spilled pages to one storage node, each on a pooled connection.
+"""Sends the requests that store, read and retain spilled pages to one storage node, on pooled connections.
 
-Every function consumes the whole answer or raises a NetError. A node of an earlier release gets none of these requests.
+Every function reads the whole response or raises a NetError. No request is sent to a node whose release does not
+support spilling.
 """
 
 import asyncio

@@ -36,7 +36,10 @@ class MemberHealth:
 
 
 class FaultDetector:
-    """Tracks the members' response times for a leader whose epoch began at the time `since`."""
+    """Detects slow members of the volume from the time that they take to answer the leader.
+
+    `since` is the time at which the leader's epoch began.
+    """
 
     def __init__(self, since: float) -> None:
         self._since = since
@@ -61,7 +64,10 @@ class FaultDetector:
         self._slow_since = {id: self._slow_since.get(id, now) for id in slow}
 
     def assess(self, name: str, peer: Peer, *, end: Lsn, now: float) -> MemberHealth:
-        """Return the health of one member of a leader whose log ends at `end`."""
+        """Return how far the member `name` lags behind the leader, and for how long it has been slow.
+
+        `peer` is the leader's replication state for that member, and `end` is the end of the leader's log.
+        """
         unanswered = self._unanswered(peer, now)
         spells = [unanswered] if unanswered >= SLOW_S else []
         if peer.id in self._slow_since:

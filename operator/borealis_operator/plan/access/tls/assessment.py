@@ -152,7 +152,8 @@ class TlsAssessment:
 def assess_tls(facts: Facts, instances: Sequence[str]) -> TlsAssessment:
     """Assess the cluster's certificates. `instances` are the DBInstances that get a Service.
 
-    The server certificate includes all possible generated instance names, so scaling does not reissue it.
+    The server certificate includes the host names of all instances that the operator could create, so scaling does not
+    reissue it.
     """
     name = facts.cluster.name
     named = (*(instance_name(name, number) for number in range(1, LIMIT + 1)), *instances)
@@ -189,9 +190,9 @@ def _find_authorities(facts: Facts, own: Sequence[Leaf]) -> Authorities:
 def _all_reload(holders: Sequence[Holder], own: Sequence[Leaf]) -> bool:
     """Return whether all pods run a release that can reload certificates without a restart.
 
-    While some pod has not reported, the lifetimes of the existing certificates (`own`) are checked too. The operator
-    exceeds the longest configurable lifetime only if some pod cannot reload certificates. If it has done so, the result
-    stays False.
+    `holders` are the pods, and `own` the certificates that the operator has issued. A certificate gets more than the
+    longest configurable lifetime only if some pod cannot reload it. So if such a certificate exists, the result is
+    False until every pod has reported its status.
     """
     feared = any(leaf.pair.certificate.lifetime_s > span_seconds(LONGEST_LEAF) for leaf in own)
     unknown = not holders or any(holder.pod.agent.last is None for holder in holders)
@@ -199,7 +200,11 @@ def _all_reload(holders: Sequence[Holder], own: Sequence[Leaf]) -> bool:
 
 
 def _choose_users_leaf(facts: Facts, shown: Leaf | None) -> tuple[Leaf | None, Unusable | None]:
-    """Return (the user's certificate, None), or (the last valid certificate, the error) if it is unusable."""
+    """Return the server certificate that the user has supplied in a Secret, and the reason if it is unusable.
+
+    `shown` is the certificate that clients currently get. It is returned in place of an unusable one, provided that it
+    also came from the user.
+    """
     name = facts.cluster.spec.tls.server_secret
     last_good = shown if shown and shown.copy_of else None
     if not name:
