@@ -68,7 +68,7 @@ class ChunkName(NamedTuple):
 
     @property
     def key(self) -> tuple[int, int]:
-        """The identity of the chunk, without its version."""
+        """The start time and the recording process's random ID, which all versions of this history chunk share."""
         return self.start, self.source
 
     def overlaps(self, since: float, until: float) -> bool:

@@ -59,7 +59,7 @@ class Move:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Stay:
-    """A decision to leave the global configuration unchanged."""
+    """A decision to take no step towards a switchover or failover between regions for now."""
 
     waits_for: str = ""  # why a request is not carried out yet; empty if none is pending
 
@@ -119,6 +119,9 @@ def _handle_request(
 
     If the request names this region, any switchover in progress is abandoned. If it names another region, a switchover
     begins, unless something blocks it.
+
+    `known` is the stored global configuration, `seen` the status of this region's gateway, and `generation` that of the
+    current volume configuration.
     """
     heeded = replace(known, heeded=request.term)
     if request.primary == known.region:
@@ -149,8 +152,9 @@ def find_blocker(known: GlobalConfig, target: str, seen: GatewayStatus | None) -
 def has_whole_log(region: str, handover: Handover | None, seen: GatewayStatus | None) -> bool:
     """Return whether the peer `region` has replicated this region's entire log, so that it can take over losslessly.
 
-    The local gateway must have been elected leader of the volume since the handover began, which proves that no writer
-    can extend the log. The peer must then report the same end of the log.
+    The local gateway must have been elected leader of the volume since this region began to stop its writes
+    (`handover`), which proves that no writer can extend the log. The peer must then report the same end of the log.
+    `seen` is the local gateway's status.
     """
     if handover is None or seen is None or seen.elected_under < handover.generation:
         return False

@@ -1,8 +1,8 @@
 """The volume's configuration: its members and their addresses.
 
 `generation` numbers the membership. Safety depends on it, so it changes only by compare-and-swap on the Kubernetes API.
-`revision` numbers the address book within a generation; addresses are hints. Nodes keep the configuration with the
-higher (generation, revision).
+`revision` numbers the changes of addresses within a generation; safety does not depend on addresses. Nodes keep the
+configuration with the higher (generation, revision).
 
 One member is replaced at a time, in two generations. Generation g+1 is the joint configuration: the old six members and
 the one that is `joining`. Generation g+2 has the new member in the old one's place, once the new one has reported at
@@ -11,8 +11,8 @@ explains why two generations never make conflicting decisions.
 
 A development volume has one member. It grows to six in the same way, by members that replace nobody (decision 116).
 
-The weights, and the fields from `page_nodes` on, say how the volume keeps its pages. A change of them raises the
-revision, because no election depends on them.
+The storage nodes' weights (their relative shares of the blobs), and the fields of `VolumeConfig` from `page_nodes` on,
+say how the volume keeps its pages. A change of them raises the revision, because no election depends on them.
 """
 
 import json
@@ -126,12 +126,13 @@ class OriginBackup:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class VolumeConfig:
-    """Membership and address book of one volume. While a member is `joining`, `members` are still the old six.
+    """The members of one volume and their addresses. While a member is `joining`, `members` are still the old six.
 
-    `pins` None means that a release without support for pins wrote or forwarded the configuration. Pins may exist, so
-    no log and no image may be dropped.
+    If `pins` is None, a release without support for pins wrote or forwarded the configuration. Pins may exist, so no
+    log and no image may be dropped.
 
-    The JSON form has the fields in this order and in camel case. It leaves out those that have their defaults.
+    The JSON form has the fields in the order of their declaration and in camel case. It leaves out those that have
+    their defaults.
     """
 
     cluster_uid: str  # the volume's ID: the uid of the DBCluster that created it

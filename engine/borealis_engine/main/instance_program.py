@@ -112,7 +112,7 @@ class InstanceRole(Protocol):
 
     @property
     def attachment(self) -> Attachment:
-        """The local replica of the volume, with its readiness, parameters and counters."""
+        """The object that manages this pod's database server, with its readiness, parameters and counters."""
 
     @property
     def status(self) -> InstanceStatus:

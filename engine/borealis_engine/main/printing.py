@@ -8,7 +8,7 @@ from borealis_engine.contract.text import escape
 
 
 def print_lines(lines: Iterable[str]) -> None:
-    """Print lines. A reader that closes the pipe early (`| head`) does not change the exit status."""
+    """Print lines on stdout. A broken pipe, as with `| head`, does not change the exit status."""
     try:
         sys.stdout.writelines(f"{escape(line)}\n" for line in lines)
         sys.stdout.flush()

@@ -33,7 +33,10 @@ _DROPPING_SOON: Final = {
 
 
 def make_nodes(folder: Path, *, count: int = MEMBERS, level: int = names.PROTOCOL, lease_s: float = 8) -> StorageNodes:
-    """Return an encrypted volume that is configured to make a page image after only a little log."""
+    """Return the storage nodes of an encrypted test volume, on which a page image is due after only a little log.
+
+    `level` is the protocol version in the volume's configuration, and `lease_s` the leader's lease in seconds.
+    """
     nodes = StorageNodes(folder, count=count, lease_s=lease_s).encrypt()
     nodes.config = replace(nodes.config, development=count < MEMBERS, level=level, replay_target=0.2)
     return nodes
@@ -76,14 +79,17 @@ async def create_aged(nodes: StorageNodes, spec: DatabaseSpec, *, epochs: int, l
 
 
 async def add_uuids(agent: Agent, count: int) -> None:
-    """Add to one mysqld the GTIDs of `count` writers of release 0.3.0, each of which had a UUID of its own."""
+    """Add `count` server UUIDs to `gtid_purged`, as if that many writers of Borealis 0.3.0 had each used a new one."""
     gtids = ",".join(f"{UUID(int=number + 1)}:1-3" for number in range(count))
     async with aclosing(Sessions(agent.directory / f"run-{agent.number}" / "mysql" / "sql")) as sessions:
         await sessions.rows("set global gtid_purged = %s", (f"+{gtids}",), seconds=DEADLINE_S)
 
 
 async def drop_log(writer: Agent, maker: Agent, spec: DatabaseSpec) -> None:
-    """Write log and make a page image, then wait until all running storage nodes have dropped the older log."""
+    """Write log and make a page image, then wait until all running storage nodes have dropped the older log.
+
+    `maker` is the agent of the materializer.
+    """
     end = (await writer.status()).durable_lsn
     await ask(writer, spec, *[writer.dialect.write_filler] * 2)  # more than a segment
     await maker.make_image(writer, spec)

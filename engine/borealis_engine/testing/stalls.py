@@ -1,4 +1,4 @@
-"""Measures how long a piece of work blocks the event loop, which must keep renewing a writer's lease and status."""
+"""Measures how long a coroutine blocks the event loop. In an agent, that delays lease renewals and status reports."""
 
 import asyncio
 import gc

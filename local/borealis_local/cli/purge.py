@@ -1,6 +1,7 @@
-"""Deletes a state directory. Only files that Borealis created are deleted, and symlinks are not followed.
+"""Deletes local mode's state directory. Only files that Borealis created are deleted; symlinks are not followed.
 
-As in Kubernetes, everything in a pod's directory or in a persistent volume belongs to the pod.
+As in Kubernetes, everything in a pod's directory or in a persistent volume belongs to the pod, and is therefore deleted
+whoever created it.
 """
 
 import shutil
@@ -19,7 +20,10 @@ from borealis_local.state import State
 
 
 def purge(state: State) -> list[Path]:
-    """Delete a stopped state directory, and return the paths that remain. Raise CommandError for other directories."""
+    """Delete the directory in which local mode keeps its data, and return the paths that remain.
+
+    Local mode must be stopped. Raise CommandError if the directory does not belong to local mode.
+    """
     if not state.root.exists() or (state.root.is_dir() and not any(state.root.iterdir())):
         return []
     if not state.exists():

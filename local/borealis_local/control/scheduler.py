@@ -21,7 +21,7 @@ GROUPS = frozenset({PODS, NODES, CLAIMS, VOLUMES, CLASSES})
 
 
 class Scheduler:
-    """Controller that binds every pod without a node."""
+    """Local mode's scheduler, which assigns each unscheduled pod to a simulated Kubernetes node."""
 
     def __init__(self, api: Api) -> None:
         self._api = api

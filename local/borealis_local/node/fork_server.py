@@ -85,7 +85,8 @@ def serve(requests: socket.socket) -> tuple[list[int], bool] | None:
 def enter_container(log: int, stream: int) -> list[str]:
     """Turn this forked process into a container, and return the command line that it should run.
 
-    This sets up the process's session, output, mounts, working directory and environment.
+    This sets up the process's session, output, mounts, working directory and environment. `log` and `stream` are the
+    file descriptors of the container's log, and of the connection on which the kubelet sends the command.
     """
     os.setsid()
     for source, target in ((stream, 0), (log, 1), (log, 2)):

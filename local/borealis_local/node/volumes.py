@@ -26,7 +26,7 @@ def pod_directory(pods: Path, pod: Object) -> Path:
 
 
 def is_pod_directory(path: Path) -> bool:
-    """Return whether `path` has the name of a pod's directory, and nothing in it but numbered volumes."""
+    """Return whether `path` looks like a pod's directory: named by 8 hex digits, with only numbered subdirectories."""
     if path.is_symlink() or not path.is_dir() or not re.fullmatch("[0-9a-f]{8}", path.name):
         return False
     return all(volume.name.isdigit() and volume.is_dir() for volume in path.iterdir())

@@ -144,7 +144,10 @@ def check_resize(store: Store, claim: Object, old: Object) -> None:
 
 
 def _rules(node: schema.Schema, obj: Object, old: Object | None, *, blocked: bool) -> list[Cause]:
-    """Return the violated CEL rules. As in Kubernetes, they are skipped if the object has structural errors."""
+    """Return the CEL rules of the schema `node` that `obj` violates.
+
+    As in Kubernetes, the rules are not evaluated if the object has structural errors (`blocked`).
+    """
     if not cel.has_rules(node):
         return []
     if blocked:

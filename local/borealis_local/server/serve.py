@@ -24,7 +24,10 @@ async def listening(
     ask_node: PodHandler,
     extra: Sequence[web.RouteDef] = (),
 ) -> AsyncIterator[None]:
-    """Serve `api` on the listening socket `bound` until the block ends; `extra` are routes beside the API's."""
+    """Serve local mode's Kubernetes API over HTTPS on the listening socket `bound` while the context is active.
+
+    `ask_node` handles the `log` and `proxy` subresources of pods, and `extra` are additional HTTP routes.
+    """
     application = Server(api, token=token, ask_node=ask_node).application()
     application.add_routes(extra)
     runner = web.AppRunner(application, access_log=None, shutdown_timeout=SHUTDOWN_S)

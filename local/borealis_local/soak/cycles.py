@@ -116,7 +116,7 @@ class Soak:
         self._find(sorted({*find_alarms(self._local.state), *self._comparisons.findings} - set(self.report.findings)))
 
     def _end_comparisons(self) -> None:
-        """Stop watching for diverged replicas, but only after a reader has actually compared a table."""
+        """Stop watching for diverged replicas. On MySQL, wait until a reader compares a table with the writer's."""
         if self._workload.logical:
             self._local.until(lambda: self._comparisons.seen, "no reader compares its tables with the writer's")
             self._comparisons.stop()

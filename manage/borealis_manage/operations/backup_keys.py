@@ -35,7 +35,7 @@ KMS_SECRET: Final = Argument("kms-secret")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rewrapped:
-    """The result of re-encrypting the data keys of one backup or log folder under the newest KMS key version.
+    """The result of re-encrypting the data keys of a backup or of exported logs under the newest KMS key version.
 
     `previous_version` equals `version` if the keys were already up to date.
     """
@@ -63,7 +63,7 @@ def require_encryption(store: StoreAccess, checked: Checked, asked: AskedKey) ->
 def check_keys(
     connect: Callable[[], ApiClient], store: StoreAccess, checked: Checked, asked: AskedKey, progress: Progress
 ) -> Checked:
-    """Check that each backup's data keys can be decrypted with its KMS key, and return the updated result.
+    """Check that each backup's data keys can be decrypted with its KMS key. Return `checked` with any errors added.
 
     An external KMS is called only if the user specified a key or a Secret in `asked`, because the KMS may authorize the
     cluster's pods but not this machine. Keys that could not be tested remain in the result's `unopened`.

@@ -68,7 +68,10 @@ def rotate_password(client: ApiClient, role: Object) -> Object:
 
 
 def find_role_login(client: ApiClient, cluster: Object, role: Object, *, reader: bool) -> access.Login:
-    """Return the login of a role at the cluster IP of an endpoint. It needs no access to the master user's Secret."""
+    """Return the address and credentials with which a DatabaseRole connects to the writer or `reader` endpoint.
+
+    The credentials come from the role's own Secret, so no access to the master user's Secret is needed.
+    """
     name = (role.get("status") or {}).get("secretName")
     engine = clusters.engine_of(cluster)
     values = access.read_secret(client, client.namespace, name) if name else None
@@ -88,7 +91,7 @@ def await_applied(client: ApiClient, kind: str, declared: Object, progress: Prog
 
 
 def declaration_progress(declared: Object) -> Verdict:
-    """Return the progress of a Database or DatabaseRole. Raise Refused if the operator cannot apply it."""
+    """Return whether a Database or DatabaseRole is Ready or pending. Raise Refused if the operator cannot apply it."""
     ready = read_condition(declared, ConditionType.READY)
     if (declared.get("status") or {}).get("observedGeneration", 0) < declared["metadata"].get("generation", 0):
         return Pending(FOR_THE_OPERATOR, noticed=False)

@@ -1,4 +1,7 @@
-"""Explains from a DBCluster's `status.operation` why an operation is waiting. Operators before 0.3.0 omit it."""
+"""Explains why an operation on a DBCluster, such as a stop or an upgrade, is waiting.
+
+The reason comes from `status.operation`, a field that operators before 0.3.0 do not write.
+"""
 
 from collections.abc import Mapping
 from typing import Any, Final
@@ -20,7 +23,8 @@ UNRELATED: Final = (Operation.UPGRADE_CHECK, Operation.RESYNC)  # no change of t
 def find_change(cluster: Mapping[str, Any]) -> OperationState | None:
     """Return the DBCluster's `status.operation` if the operator may still be applying a spec change; otherwise None.
 
-    Upgrade rehearsals and resynchronizations are ignored, because no spec change causes them or waits for them.
+    Dry runs of a major upgrade and resynchronizations are ignored, because no spec change causes them or waits for
+    them.
     """
     if (operation := read_status(cluster).operation) is None:
         return None

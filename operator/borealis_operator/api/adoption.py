@@ -99,7 +99,7 @@ class Record:
     snapshots: Mapping[str, Raw] = field(default_factory=dict)  # statuses by name
 
     def to_json(self) -> str:
-        """Serialize the volume's adoption record as JSON, for its ConfigMap."""
+        """Serialize these fields, which a later DBCluster needs to adopt the volume, as JSON for a ConfigMap."""
         return json.dumps(asdict(self), sort_keys=True, separators=(",", ":"))
 
 

@@ -42,7 +42,10 @@ def subsection(spec: Raw, *path: str) -> Raw:
 
 
 def text(raw: Raw, key: str, field: str, *, default: str = "", pattern: str = "", remedy: str = "") -> str:
-    """Return a string field; `pattern` must match all of it unless it is empty."""
+    """Return the string `raw[key]`. A non-empty value must match `pattern` in full, if a pattern is given.
+
+    Otherwise raise ConfigInvalid, with the field's path `field` and the advice `remedy`.
+    """
     value = raw.get(key)
     value = default if value is None else value
     if not isinstance(value, str):

@@ -51,7 +51,10 @@ def read_accepted(status: Raw) -> Mapping[str, str]:
 
 
 def requires_tls(engine: EngineProfile, parameters: Mapping[str, str], accepted: Mapping[str, str]) -> bool:
-    """Return whether `rds.force_ssl` or `require_secure_transport` requires clients to use TLS."""
+    """Return whether `rds.force_ssl` or `require_secure_transport` requires clients to use TLS.
+
+    If the parameter's value is malformed, its last valid value, from `accepted`, applies.
+    """
     return _read_switch(_choose_switch(REQUIRES_TLS[engine], parameters, accepted)) is True
 
 
@@ -64,7 +67,8 @@ def sort_parameters(
 ) -> SortedParameters:
     """Group `spec.parameters` into those passed to the server, reserved by Borealis, and ignored.
 
-    `tls_required` is whether clients must use TLS. `accepted` has the last accepted values, from the status.
+    `tls_required` is whether clients must use TLS. `accepted` is `status.acceptedParameters`, whose values stay in
+    effect if the Boolean parameter for TLS or logical replication is malformed.
     """
     passed = dict[str, str]()
     reserved = dict[str, str]()
@@ -97,7 +101,10 @@ def sort_parameters(
 
 
 def _choose_switch(name: str, parameters: Mapping[str, str], accepted: Mapping[str, str]) -> str:
-    """Return a Boolean parameter's value, or its last accepted value if malformed; empty if there is none."""
+    """Return the value of the Boolean parameter `name`, or an empty string if it is not set.
+
+    If the value is malformed, return the last valid one from `accepted` instead, or an empty string if there is none.
+    """
     if name not in parameters:
         return ""
     return accepted.get(name, "") if _read_switch(parameters[name]) is None else parameters[name]

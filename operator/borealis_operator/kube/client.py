@@ -83,7 +83,10 @@ class ApiServer:
             query["continue"] = token
 
     async def read_path(self, path: str) -> Object:
-        """Get a non-resource URL. The JWKS endpoint rejects requests that accept only application/json."""
+        """Get a JSON document from an API server path that is not a Kubernetes object.
+
+        The request also accepts application/jwk-set+json, which the endpoint for token signing keys (JWKS) requires.
+        """
         return await self._call("GET", path, accept=f"{JSON}, application/jwk-set+json")
 
     async def create(self, manifest: Manifest) -> Object:

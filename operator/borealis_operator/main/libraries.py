@@ -15,7 +15,10 @@ OPTIONAL: Final = frozenset({"kubernetes.client", "pykube"})  # kopf imports the
 
 @contextmanager
 def without_synchronous_clients() -> Iterator[None]:
-    """Hide the synchronous clients while kopf and `kubernetes.aio` are imported, unless they are already loaded."""
+    """Keep kopf and `kubernetes.aio` from importing the synchronous Kubernetes clients while the context is active.
+
+    This saves startup time and memory. Modules that are already loaded are unaffected.
+    """
     modules: dict[str, Any] = sys.modules
     if PACKAGE not in modules and (spec := find_spec(PACKAGE)):
         modules[PACKAGE] = module_from_spec(spec)  # not executed, but its subpackages can still be imported

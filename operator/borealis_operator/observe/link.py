@@ -114,7 +114,10 @@ class Link:
         return self._sending is not None and self._sending[0] == digest and not self._sending[1].done()
 
     def send_settings(self, digest: str, request: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        """Run a settings request in the background, cancelling any earlier one."""
+        """Run `request`, which sends settings to the pod, in the background. Cancel any earlier such request.
+
+        `digest` is the hash of the settings, by which `is_sending` recognizes them.
+        """
         if self._sending is not None:
             self._sending[1].cancel()
         task = asyncio.create_task(request, name=f"settings for {self.pod.name}")

@@ -146,7 +146,10 @@ class AskResignation:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AskBacktrack:
-    """Ask the writer to rewind the database. Without a writer, an instance whose replay is stuck is asked."""
+    """Ask an instance to perform a backtrack, which returns the database to an earlier point.
+
+    The instance is the writer or, if there is none, a replica that has stopped at a log record that it cannot replay.
+    """
 
     pod: Pod
     request: BacktrackRequest

@@ -45,7 +45,7 @@ def render_proxy_secret(cluster: Cluster, settings: ProxySettings) -> Object:
 
 
 def request_proxy_pod(cluster: Cluster) -> PodRequest:
-    """Return the spec's settings for each proxy pod, which shares the placement of the instances."""
+    """Return the resources and scheduling settings for proxy pods. The latter are the same as for the instances."""
     return PodRequest(resources=cluster.spec.proxy.resources, placement=cluster.spec.instance_placement)
 
 

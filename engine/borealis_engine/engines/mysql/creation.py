@@ -55,7 +55,7 @@ def write_creation_options(data: Path, options: Mapping[str, str]) -> None:
 
 
 def read_creation_options(data: Path) -> dict[str, str]:
-    """Return the creation options stored in a data directory; empty if it has no such file."""
+    """Return the mysqld options that were fixed at database creation; empty if the data directory records none."""
     return dict(json.loads((data / FILE).read_text())) if (data / FILE).exists() else {}
 
 

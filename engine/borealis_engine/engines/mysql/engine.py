@@ -68,7 +68,10 @@ class MysqlEngine:
         return MysqlCatalogue(self._binaries, setup).vet(parameters)
 
     def try_parameters(self, setup: InstanceSetup, parameters: Mapping[str, str], *, alone: bool) -> Mapping[str, str]:
-        """Return the parameters that prevent mysqld from starting, by trying them on a small scratch database."""
+        """Return the parameters that prevent mysqld from starting, by trying them on a small scratch database.
+
+        `alone` (no other server is running in the pod) makes no difference for MySQL.
+        """
         return MysqlCatalogue(self._binaries, setup).find_culprits(parameters)
 
     def hide_literals(self, statement: bytes) -> str:
@@ -80,7 +83,7 @@ class MysqlEngine:
         return ""
 
     def working_space(self, setup: InstanceSetup, configuration: ServerConfiguration) -> int:
-        """Return the disk space in bytes to reserve for the buffer pool's pages, the binlog and the relay log."""
+        """Return the bytes of disk to reserve for flushing the buffer pool, and for the binlog and the relay log."""
         return measure_working_space(setup.place, configuration)
 
     def make_server(
@@ -100,7 +103,8 @@ class MysqlEngine:
     ) -> Relocation:
         """Return the first record of a new log that begins at the LSN `start`, as for a clone or a backtrack.
 
-        The data directory needs no change, because MySQL's files do not store the volume's LSNs.
+        The data directory needs no change, because MySQL's files do not store the volume's LSNs. For the same reason
+        `lowest`, the bound on the LSNs in data pages, is ignored.
         """
         origin = render_origin(start, epoch, system_identifier)
         return Relocation(log=origin, redo=start, end=Lsn(start + len(origin)), changed=())

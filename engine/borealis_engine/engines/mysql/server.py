@@ -196,7 +196,10 @@ class MysqlServer:
     async def start(
         self, environment: Mapping[str, str], on_text: Callable[[str], object], while_closed: WhileClosed
     ) -> None:
-        """Start mysqld as a replica, with the agent as the replication source that serves the volume's log."""
+        """Start mysqld as a replica, with the agent as the replication source that serves the volume's log.
+
+        `on_text` receives the server's log output. MySQL does not use the startup callback `while_closed`.
+        """
         setup = self._setup
         sessions = self.sessions
         stack = self._stack
@@ -279,7 +282,7 @@ class MysqlServer:
         return observe_replay(self.sessions, self.feed, self.process, measure=self._purpose is Purpose.IMAGES)
 
     def background_tasks(self, members: Members) -> Sequence[Coroutine[Any, Any, None]]:
-        """Return the background tasks that report this reader's backlog and reload a renewed TLS certificate."""
+        """Return tasks that report this reader's replay lag to the storage nodes and reload a renewed certificate."""
         feed = self.feed
         promotion = self.promotion
 
@@ -305,6 +308,9 @@ class MysqlServer:
         """Shut mysqld down cleanly, and return the lowest LSN at which the volume's log may continue.
 
         The result is always 0, because the LSNs in InnoDB's pages are unrelated to the volume's LSNs.
+
+        `is_current` means that the server is the writer. Otherwise its database was restored to a past point, and an
+        empty transaction is committed first, so that existing binlog clients get an error instead of diverged data.
         """
         if not is_current:
             await _mark_branch(self.sessions)
@@ -345,7 +351,8 @@ class MysqlServer:
 async def _mark_branch(sessions: Sessions) -> None:
     """Mark a restore or backtrack by committing an empty transaction that no binlog will contain.
 
-    A consumer from before the restore lacks that GTID and gets error 1236, instead of continuing with diverged data.
+    A replication client that read the binlog before the restore lacks that transaction's GTID and gets error 1236,
+    instead of continuing with diverged data.
     """
     [(server,)] = await sessions.rows("select @@global.server_uuid")
     async with sessions.open(logged=True) as session:

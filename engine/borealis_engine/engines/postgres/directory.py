@@ -56,17 +56,20 @@ def configure(data: Path, configuration: PostgresConfiguration, *, account: Acco
 
 
 def write_access(data: Path, admission: Admission = BY_PASSWORD, *, account: Account | None = None) -> None:
-    """Replace pg_hba.conf and pg_ident.conf atomically. This process's user may connect as the superuser."""
+    """Replace pg_hba.conf and pg_ident.conf atomically. This process's user may connect as the superuser.
+
+    `admission` has the client authentication settings, and `account` is the OS user that owns the files.
+    """
     put_file(data / "pg_hba.conf", render_hba(admission).encode(), account)
     put_file(data / "pg_ident.conf", render_identities(own_name()).encode(), account)
 
 
 def refuse_base_backup(data: Path, major: int) -> None:
-    """Make BASE_BACKUP fail before it sends any data, because no privilege restricts it to superusers.
+    """Make the replication command BASE_BACKUP fail before it sends data, since it cannot be limited to superusers.
 
     BASE_BACKUP sends tablespaces before the main directory (perform_base_backup, basebackup.c), and users cannot create
-    tablespaces. The one created here contains a file that PostgreSQL cannot read. No other code of PostgreSQL opens
-    files there except by their numeric names.
+    tablespaces. This function creates a dummy tablespace that contains a file that PostgreSQL cannot read. No other
+    code of PostgreSQL opens files there except by their numeric names.
     """
     (catalog,) = struct.unpack_from("<I", (data / "global" / "pg_control").read_bytes(), _CATALOG_VERSION_AT)
     inside = data / NO_BASE_BACKUP / f"PG_{major}_{catalog}"

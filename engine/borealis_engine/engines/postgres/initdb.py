@@ -1,9 +1,9 @@
 """Creates the initial page image (image 0): a new database from initdb, packed into one blob.
 
 Invariant: the blob contains a cleanly shut down data directory. Its last WAL record is a shutdown checkpoint, which
-ends at `log_end`. pg_control already records the defaults of settings such as max_connections, and the value of
-full_page_writes that instances use. So no change of a setting precedes END_OF_RECOVERY, the first record of each later
-timeline.
+ends exactly where the image's log ends. pg_control already records the defaults of settings such as max_connections,
+and the value of full_page_writes that instances use. So PostgreSQL writes no WAL record for a changed setting before
+END_OF_RECOVERY, the first record of each later timeline.
 """
 
 import re
@@ -51,7 +51,7 @@ def make_image(binaries: Binaries, scratch: Path, account: Account | None) -> Im
 
 
 def pack_image(binaries: Binaries, data: Path, account: Account | None) -> Image:
-    """Pack a data directory. Raise CommandFailed unless it was shut down cleanly."""
+    """Build the initial page image from a data directory. Raise CommandFailed unless it was shut down cleanly."""
     control = read_control(binaries, data, account)
     if control["state"] != "shut down":
         raise CommandFailed(f"{data} is {control['state']!r}, not shut down")
@@ -117,7 +117,7 @@ def run_initdb(binaries: Binaries, data: Path, account: Account | None, *, segme
 
 
 def _find_inputs(binaries: Binaries, data: Path, account: Account | None) -> Path:
-    """Return the folder of initdb's input files. `-s` prints it to the error output, and creates nothing."""
+    """Return the directory of initdb's input files, which `initdb -s` prints on stderr without creating anything."""
     command = [binaries.path("initdb"), "-s", "--pgdata", str(data)]
     with LAUNCHER.spawn(command, account, data.parent, pipes=subprocess.PIPE) as child:
         shown = child.communicate()[1].decode(errors="replace")

@@ -57,6 +57,9 @@ class BackPressure:
         """Keep adjusting the writer's log rate limit to the materializer's lag, until cancelled.
 
         The materializer's position is read from the storage nodes. An idle writer does not poll them.
+
+        `newest` returns the newest page image, and `is_full` whether the volume is out of space. `worthwhile_log` is
+        the number of bytes of log that justify a new page image, and is used to compute the permitted lag.
         """
         limit = WriteLimit()
         asked = durable()

@@ -8,7 +8,10 @@ from borealis_engine.volume.client.log.record_stream import SILENCE_S
 
 
 def observe_idleness(attachment: Attachment) -> object:
-    """Return a value that stays equal while the instance is idle; None if it has work."""
+    """Return a fingerprint of client activity. If two calls return the same one, the instance was idle in between.
+
+    Return None if the instance is not ready, has log to replay, or may be busy for another reason.
+    """
     replica = attachment.replica
     if replica is None or not attachment.state.ready:
         return None

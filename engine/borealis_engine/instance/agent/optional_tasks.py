@@ -1,4 +1,7 @@
-"""Holds back the tasks that a writer does not need in order to serve, after earlier writers have failed."""
+"""Postpones a new writer's nonessential background tasks, such as statistics collection.
+
+This is done after earlier writers have failed, in case one of those tasks caused the failures.
+"""
 
 import asyncio
 import logging
@@ -10,9 +13,10 @@ log = logging.getLogger(__name__)
 
 
 class OptionalTasks:
-    """Delays the writer's nonessential background tasks, such as statistics collection, while they are suspended.
+    """Controls when the writer's nonessential background tasks, such as statistics collection, may start.
 
-    The tasks start immediately unless `suspend` was called.
+    They start immediately, except between calls of `suspend` and `resume`. A writer suspends them after earlier writers
+    have failed, in case one of the tasks was the cause.
     """
 
     def __init__(self, on_change: Callable[[], None] = lambda: None) -> None:
@@ -28,7 +32,8 @@ class OptionalTasks:
     def suspend(self) -> None:
         """Make nonessential background tasks that have not started yet wait until `resume` is called."""
         log.warning(
-            "the writer's optional tasks are suspended, because earlier writers have failed; clients are still served"
+            "the writer's optional tasks are suspended (statistics collection, for example), "
+            "in case one of them made the earlier writers fail; clients are still served"
         )
         self._allowed.clear()
 
@@ -40,7 +45,7 @@ class OptionalTasks:
             self._on_change()
 
     def defer(self, work: Coroutine[Any, Any, None]) -> Coroutine[Any, Any, None]:
-        """Return a coroutine that runs `work` as soon as optional tasks are not suspended."""
+        """Wrap the writer's nonessential background task `work`, so that after `suspend` it starts only at `resume`."""
         if not self.is_suspended:
             return work
 

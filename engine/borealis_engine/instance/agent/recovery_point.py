@@ -107,9 +107,10 @@ class RecoveryPoint:
                 self._record_positions(status.gateway)
 
     def _record_positions(self, seen: GatewayStatus) -> None:
-        """Record the secondaries' positions, but only if the gateway's log is part of this writer's history.
+        """Record the highest LSN that a secondary region has replicated, according to the gateway's status `seen`.
 
-        The gateway may know a durable LSN that the last election has truncated.
+        The status is ignored unless the gateway's log is a prefix of this writer's. The gateway may have seen an
+        incomplete last record that the latest election has discarded.
         """
         if find_tip(self._leadership.elected.result().history, Lsn(seen.tip.end)).matches(seen.tip):
             ends = [peer.reached for peer in seen.peers if peer.report and peer.report.state is RelayState.FOLLOWING]

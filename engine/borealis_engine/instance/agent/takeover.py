@@ -52,7 +52,8 @@ async def take_over(
 ) -> Writer:
     """Promote the server and commit once. This cannot be undone: after any error the instance has to start again.
 
-    `preloaded` says whether the server has loaded the preloaded library that enforces durability (`Writer.stream_log`).
+    `lease` is the length of the leader's lease in seconds, and `latency` records commit latencies. `preloaded` says
+    whether the server has loaded Borealis's C library that enforces durability (see `Writer.stream_log`).
     """
     halt_at_end(server, leadership, lease=lease)
     promotion = server.promotion

@@ -66,8 +66,9 @@ class DataDirectory:
     ) -> Self:
         """Write an image into `path`, an empty directory. Raise AttachFailed if that is impossible.
 
-        The server will reach the agent by sockets in the folder `sockets`. For `working_space`, see `fits`. `store`
-        receives the changed pages that do not fit on the disk.
+        The server will reach the agent by sockets in the folder `sockets`. `working_space` is the number of bytes to
+        leave free for the server's log and for flushing its buffers. `store` receives the changed pages that do not fit
+        on the disk.
         """
         create = partial(PageCache.create, path, rules, store or NoSpill(), sockets=sockets)
         tree = None
@@ -103,7 +104,10 @@ class DataDirectory:
         return CachedFiles(self.cache.faults) if self.cache else COMPLETE
 
     async def create_all_files(self) -> None:
-        """Create all on-demand files now, for a program that would not request them. Raise AttachFailed on error."""
+        """Create the data files that would otherwise be created on first access. Raise AttachFailed on error.
+
+        This is needed for a program whose file accesses the agent cannot intercept.
+        """
         try:
             if self.cache is not None:
                 await self.cache.faults.deferred.create_all()
@@ -122,7 +126,7 @@ class DataDirectory:
         """Fetch missing pages on demand while the context is active. Yield the environment for the server `program`.
 
         If the program cannot load the library that requests pages, all pages are fetched first. Raise DiskTooSmall if
-        they do not fit on the disk.
+        they do not fit on the disk. `halt` stops the server, and is called if spilled pages are lost.
         """
         if (cache := self.cache) is None:
             yield {}
@@ -151,7 +155,8 @@ async def _write_image(
 ) -> Mapping[str, int]:
     """Create a page image's files in `data`, except those that are created on first access.
 
-    Return the sizes of the files that were created without content, whose pages are fetched later.
+    Return the sizes of the files that were created without content, whose pages are fetched later. With `defers`, only
+    the files needed at startup are created. `evicts` means that the disk is too small for all pages.
     """
     sizes = tree.startup_files if defers else await tree.read_sizes()
     later: Mapping[str, int] = {}
@@ -167,7 +172,11 @@ async def _write_image(
 def _choose_later(
     sizes: Mapping[str, int], data: Path, rules: FileRules, *, least: int, evicts: bool
 ) -> Mapping[str, int]:
-    """Choose the files whose pages need not be fetched before the server starts. Return their sizes. This blocks."""
+    """Choose the files whose pages need not be fetched before the server starts. Return their sizes. This blocks.
+
+    Table files normally qualify from `least` bytes on. If the disk is too small for all pages (`evicts`) and the
+    remaining files would take too much of it, every file whose pages can be evicted is chosen.
+    """
 
     def select(least: int, may_lack_pages: Callable[[str], bool]) -> dict[str, int]:
         return {

@@ -35,7 +35,8 @@ class ImageReader(Protocol):
     async def list_images(self, *, using: str = "", reading: str = "", enough: int = ALL) -> dict[MemberId, ImageList]:
         """Return the lists of page images from the first `enough` storage nodes that answer.
 
-        The nodes also protect the images named in `using` and `reading` from garbage collection for a while.
+        The nodes also protect the images named in `using` and `reading` from garbage collection for a while. For
+        `using`, they retain the log after the image too.
         """
 
     async def read(self, piece: Piece) -> bytes:
@@ -124,8 +125,8 @@ class ImageChoice:
     def release_log(self, *, needs_pages: bool) -> None:
         """Let the volume discard the log that follows the chosen page image, and the image too unless `needs_pages`.
 
-        A second call changes nothing. Restarting the task that keeps the image pinned would abandon its pending request
-        to every storage node.
+        A repeated call does nothing, so that it does not interrupt the background requests that renew the image's pin
+        on the storage nodes.
         """
         if needs_pages and not self._needs_log:
             return
@@ -163,7 +164,10 @@ class ImageChoice:
         self._pin(partial(self._images.list_images, using=image.name) if needs_log else read)
 
     def release_pages(self) -> None:
-        """Unpin the image because all its pages are local, unless its log is still needed (see `release_log`)."""
+        """Let the volume delete the chosen page image, now that all its pages are on the local disk.
+
+        Do nothing while the replica still needs the log after the image, that is, until `release_log` is called.
+        """
         if not self._needs_log:
             self.release()
 

@@ -1,4 +1,4 @@
-"""How fast a replica replays log. Time in which it waits for log or for a CPU does not count. Pure."""
+"""Estimates how fast a replica replays log, excluding the time that it waits for log or for a CPU. No I/O."""
 
 from collections import Counter
 from dataclasses import dataclass
@@ -22,7 +22,7 @@ CHUNK_FETCHES: Final = 1.5  # an instance fetches some pages of a chunk alone be
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReplayEffort:
-    """What replay has cost a server since its start, as the SQL engine measures it."""
+    """The CPU time, CPU wait time and page reads that log replay has accumulated since the server started."""
 
     running: float  # seconds on a CPU
     queued: float  # seconds of waiting for a CPU
@@ -31,7 +31,7 @@ class ReplayEffort:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReplayWork(ReplayEffort):
-    """The effort of replay up to one moment, and how far replay has come by then."""
+    """A timestamped sample of log replay: its CPU time and page reads so far, its LSN, and the log still to replay."""
 
     replayed: Lsn
     backlog: int  # bytes of log that are here and not replayed

@@ -1,12 +1,13 @@
 """The library that is preloaded into a database server for on-demand pages, write tracking and connection handover.
 
-It wraps calls of libc, and knows no file name and no structure of any server. A file includes only lower layers:
+It wraps calls of libc, and knows no file name and no structure of any server. A C file may include only those that are
+in later layers of this diagram:
 
     calls|resident_pages|handover > deferred_files > missing_pages|disk_space|write_notes|lease|pressure|agent_request
     > closing|shared_map > missing_map|page_question > preload
 
-An SQL engine that has rules of its own preloads a second library in front of this one, which may use `lease`,
-`pressure`, `agent_request` and `preload`. PostgreSQL's is in `postgres/preload`.
+An SQL engine that needs engine-specific behaviour preloads a second library before this one. The second library may use
+`lease`, `pressure`, `agent_request` and `preload`. PostgreSQL's is in `postgres/preload`.
 """
 
 from pathlib import Path

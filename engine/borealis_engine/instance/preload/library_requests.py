@@ -1,4 +1,7 @@
-"""Answers the requests of a library in the database server (`preload/agent_request.h`), whose call waits meanwhile."""
+"""Answers the requests that Borealis's preloaded C library sends to the agent from inside the database server.
+
+The requesting server thread blocks until it has the answer. `preload/agent_request.h` is the library's side.
+"""
 
 import asyncio
 import logging
@@ -16,7 +19,10 @@ Handlers: TypeAlias = Mapping[str, Callable[[str], Awaitable[None]]]  # by verb;
 
 @asynccontextmanager
 async def serve_requests(socket: Path, handlers: Handlers) -> AsyncIterator[None]:
-    """Serve requests on `socket` during the block. A handler's InstanceError or OSError fails the server's call."""
+    """Answer requests from the database server's preloaded C library on `socket` while the context is active.
+
+    If a handler raises InstanceError or OSError, the server's call that caused the request fails.
+    """
     running = set[asyncio.Task[None]]()
 
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -1,6 +1,7 @@
-"""The queue of log records waiting to be uploaded to the object store.
+"""The queue of audit log or server log records that wait to be uploaded to the object store.
 
-Invariant: its memory is bounded. Above the limit, the oldest records are dropped and replaced by a gap record.
+Invariant: its memory is bounded. Above the limit, the oldest records are dropped and replaced by one record that says
+how many are missing.
 """
 
 import gzip
@@ -27,7 +28,8 @@ class Backlog:
     def __init__(self, log: str, run: str, render: Callable[[LogEvent, int], str], limit: int = LIMIT) -> None:
         """Create an empty upload queue for the log named `log`, written by the agent process with the ID `run`.
 
-        `render` formats an event and its sequence number as a log line.
+        `render` formats an event and its sequence number as a log line. The oldest records are dropped when the queue
+        exceeds `limit` bytes.
         """
         self._log = log
         self._run = run
@@ -62,7 +64,7 @@ class Backlog:
             return line
 
     def take(self) -> tuple[Batch, bytes]:
-        """Remove the oldest batch, and return it with its gzipped lines. The queue must not be empty."""
+        """Dequeue the oldest batch of records. Return its metadata and gzipped lines. The queue must not be empty."""
         with self._lock:
             if (gap := self._gap) is not None:
                 self._gap = None

@@ -2,8 +2,8 @@
 
 Invariants: log is copied only up to record boundaries at or below the durable LSN, so it never changes. A page image is
 listed only once all its blobs are in the store. The stored data is therefore restorable even if a process crashes or
-freezes, and two concurrent makers do no harm. The key ring of an encrypted volume is stored before anything that needs
-it.
+freezes, and two processes can safely write the same backup concurrently. The key ring of an encrypted volume is stored
+before anything that needs it.
 
 All log is copied, but a time counts as restorable only once the materializer has replayed the commits before it.
 """
@@ -274,7 +274,10 @@ class BackupMaker:
         self._recover(Part.IMAGES)
 
     async def _hold_snapshots(self, keeper: HoldKeeper, earlier: EarlierBackups) -> None:
-        """Keep the configured Snapshots pinned in the backup, and report which of them are restorable."""
+        """Keep the configured Snapshots pinned in the backup, and report which of them are restorable.
+
+        `earlier` has the backups that the cluster made before its volume was rebuilt. Their Snapshots are reported too.
+        """
         while True:
             try:
                 await keeper.follow_pins(self._members.config)
@@ -304,7 +307,11 @@ class BackupMaker:
                     await asyncio.sleep(max(COUNT_S, count * REST_S))
 
     async def _verify(self, is_ready: Callable[[], bool], second_server: asyncio.Lock) -> None:
-        """Verify the backup whenever that is due, and there is something to restore."""
+        """Test-restore the backup on its verification schedule, once it contains a restorable point.
+
+        A test starts only while the materializer's own server `is_ready`. It holds the lock `second_server`, so that
+        the pod runs at most one additional database server.
+        """
         while self._place.verify_schedule and not self._finishing.is_set():
             if self._status.latest and self._status.size and is_ready():
                 async with second_server:

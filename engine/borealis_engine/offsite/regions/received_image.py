@@ -49,6 +49,7 @@ class ReceivedImage:
         """Prepare to convert the files in `listing` into blobs as they arrive from another region.
 
         Blobs are written to the directory `spool`, and uploaded with `send`. With `keys`, the image is encrypted.
+        `largest_blob` limits a blob's size in bytes, and `image_format` is the version of the storage format.
         """
         self._places = listing.list_extents()
         self.next_place = next(self._places, None)  # None once all have arrived
@@ -75,7 +76,10 @@ class ReceivedImage:
         return self.next_place is None
 
     def add_extent(self, content: bytes) -> None:
-        """Add the next extent. Raise LinkBroken if its size differs from the listing, ImageNotMade on a full disk."""
+        """Add the next extent of a file, as received from the primary region.
+
+        Raise LinkBroken if its size differs from what the primary has announced, and ImageNotMade if the disk is full.
+        """
         assert self.next_place is not None
         path, number, size = self.next_place
         if len(content) != size:

@@ -21,7 +21,7 @@ _INLINE: Final = ""  # in place of a shard's name
 
 
 class Reference(NamedTuple):
-    """How the page images on this disk reference one blob."""
+    """Whether a complete page image needs a blob, and whether it is shared with a clone's or restore's source."""
 
     is_needed: bool  # one of them is complete
     borrowed: int | None  # its bytes if one of them borrows it

@@ -96,7 +96,11 @@ def parse_header(data: bytes) -> FileHeader:
 
 
 def render_frame(nonce: bytes, *, kind: int, last: bool, batch: int, lsn: int, payload: Buffer) -> tuple[bytes, Buffer]:
-    """Return header and payload of a frame. The payload is not copied. Raise ValueError if it is too long."""
+    """Return the header and the uncopied payload of a journal frame. Raise ValueError if the payload is too long.
+
+    `nonce` is the journal file's random marker. `batch` numbers the group of frames that are synced together, and
+    `last` marks the final frame of that group.
+    """
     if len(payload) > MAX_PAYLOAD:
         raise ValueError(f"a journal record of {len(payload)} bytes exceeds the limit of {MAX_PAYLOAD}")
     head = _COVERED.pack(len(payload), kind, LAST if last else 0, 0, batch, lsn)

@@ -76,10 +76,10 @@ class Hole:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RepairPiece:
-    """Bytes to write at `offset` during a repair.
+    """Bytes to write at `offset` of a journal file, to repair a damaged range.
 
-    `recut` means that the frame boundaries may differ from the lost ones. The rest of the old frames is overwritten
-    with zeros before recut frames are written, so that a crash cannot leave a mixture of both.
+    `recut` means that the log may be divided into frames differently than before the damage. The remains of the old
+    frames are then zeroed first, so that a crash cannot leave a mixture of old and new frames.
     """
 
     offset: int

@@ -1,10 +1,10 @@
 """Periodically verifies every byte on a running storage node's disk, and repairs damage from the other members.
 
 A damaged file stays in use: its intact bytes are served, and its damaged bytes are not. The node goes out of service if
-the damaged content cannot be determined (it may include a promise or a history), or if it is log above the durable LSN
-that no member can supply: in an election, the node would claim log that it cannot deliver. Invariant: repairs use only
-bytes that are proven or known to be identical (`disk.holes`, `repair_sources`), and a process whose disk failed a write
-repairs nothing more.
+the damaged content cannot be determined (it may include an election vote or an epoch history), or if it is log above
+the durable LSN that no member can supply: in an election, the node would claim log that it cannot deliver. Invariant:
+repairs use only bytes that are proven or known to be identical (`disk.holes`, `repair_sources`), and a process whose
+disk failed a write repairs nothing more.
 """
 
 import logging
@@ -95,7 +95,10 @@ class Scrubber:
         self._thread.stop()
 
     def suspect(self, subject: Subject, error: Exception) -> None:
-        """Mark a file as damaged and wake the repair. Any thread may call this, but not under the shell's lock."""
+        """Mark a file as damaged, and wake the thread that repairs it.
+
+        Any thread may call this, unless it holds the lock of the storage node's state machine.
+        """
         if subject not in self.damaged:
             log.error("found damaged data on the disk: %s", error)
             self.damaged[subject] = str(error)
@@ -197,7 +200,7 @@ class Scrubber:
             self.damaged.pop(subject, None)
 
     def _restore(self, subject: Subject) -> str:
-        """Restore one file; return the remaining problem, or an empty string."""
+        """Repair a damaged journal file, blob or initial page image. Return why it is still damaged; empty if not."""
         if isinstance(subject, StoredBlob):
             return self._blob(subject.name)
         return self._image(subject) if isinstance(subject, str) else self._file(subject)

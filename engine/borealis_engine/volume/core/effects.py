@@ -1,8 +1,8 @@
-"""The effects that the pure state machines request from their I/O layer (the shell), which executes them in order.
+"""The actions (effects) that the protocol's state machines request from their I/O layer, which runs them in order.
 
-Effects are plain values returned by `effects()`, and those of one call may be batched. `Persist` is one write and one
-sync, after which the shell calls `persisted`. Answers that depend on the records are effects of that call, so no answer
-precedes durability.
+Effects are plain values returned by `effects()`, and those of one call may be batched. `Persist` is one journal write
+and one sync, after which the I/O layer (the shell) calls `persisted`. Only then does the state machine emit the
+responses that depend on the written records, so no response precedes durability.
 """
 
 from dataclasses import dataclass
@@ -89,7 +89,7 @@ class CancelPull:
 class PullImage:
     """An instruction to fetch the initial page image from the storage node `donor`, and to store it durably.
 
-    Then call `image_arrived`, or `image_failed` if it did not work.
+    The I/O layer reports the result to the state machine with `image_arrived` or `image_failed`.
     """
 
     image: str
@@ -98,9 +98,9 @@ class PullImage:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoreImage:
-    """An instruction to write one piece of an upload of the initial page image to disk.
+    """An instruction to write to disk one part of the initial page image, which a client is uploading on `conn`.
 
-    Call `image_arrived` once the blob is complete and durable, and its digest is right.
+    The I/O layer calls `image_arrived` once the image is complete and durable, and its digest is right.
     """
 
     conn: Conn
@@ -126,7 +126,8 @@ class ServeFeed:
     """An instruction to stream committed log from `start` on to a subscriber, until `conn` closes.
 
     The I/O layer sends `Feed` messages up to the LSN `Node.readable`, and continues after each `Readable` notification.
-    A `batched` stream causes no such notifications, and is polled instead. A `paced` stream is polled more often.
+    A `batched` stream causes no such notifications, and is polled instead. A `paced` stream, which supplies another
+    region, is polled too, but more often: about thirty times a second.
     """
 
     conn: Conn
@@ -283,7 +284,10 @@ class LeaseLost:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ConfigLearned:
-    """A member holds a newer configuration: pass it to `configure`, and connect to the members that it names."""
+    """A notification to a candidate or leader that a storage node has a newer volume configuration.
+
+    The I/O layer passes `config` to the state machine's `configure`, and connects to the members listed in `config`.
+    """
 
     config: VolumeConfig
 

@@ -38,7 +38,10 @@ class WireStream(Stream):
         self.error = 0  # errno of the append that was unfinished
 
     def attach(self, lock: LendingLock, conn: Conn) -> None:
-        """Allow the native C library to handle the log appends that arrive on this connection, bypassing Python."""
+        """Allow the native C library to handle the log appends that arrive on this connection, bypassing Python.
+
+        `lock` passes control of the storage node between Python and the library, and `conn` identifies the connection.
+        """
         self._lock = lock
         self._conn = conn
 
@@ -54,8 +57,9 @@ class WireStream(Stream):
     def receive(self) -> bytes:
         """Block until data arrives that the C library does not handle itself, and return that data.
 
-        The result b"" does not mean end of file. It means that Python took over the node while the library was writing
-        an append to disk, and that this write has now finished or failed.
+        The result b"" does not mean end of file. It means that another Python thread took control of the storage node's
+        state back from the library while the library was writing an append to disk, and that this write has now
+        finished or failed.
         """
         if not self._reason:
             match code := self._wait():
@@ -90,7 +94,10 @@ class WireStream(Stream):
         self._write_out(message, 0, FOREVER)
 
     def follow(self, tail: LogTail, feed: layout.TailFeed, silence: float) -> None:
-        """Let the native library stream log to the reader, blocking until Python must take over."""
+        """Let the native library stream log to the reader, blocking until Python must take over.
+
+        The library sends a keepalive after `silence` seconds without new log.
+        """
         if not self._reason:
             self._note_sent(tail.follow(self._wire, feed, silence))
 

@@ -47,7 +47,7 @@ LOOK_S: Final = 0.25
 
 
 def start_regions(states: Sequence[LocalCluster], report: Report, stack: ExitStack) -> list[Region]:
-    """Start one region in each local mode. If there are two, join them into a global database.
+    """Start a DBCluster in each local mode installation in `states`. If there are two, form a global database.
 
     The simulated network links between the regions are closed when `stack` exits.
     """
@@ -72,7 +72,7 @@ def start_regions(states: Sequence[LocalCluster], report: Report, stack: ExitSta
 
 
 class OperationsSoak:
-    """A soak test of overlapping operations on the regions that `start_regions` returned."""
+    """A soak test that requests several management operations at once, under load and faults, in one or two regions."""
 
     least_cycles = 1
 
@@ -189,7 +189,7 @@ class OperationsSoak:
         return self._regions[NAMES.index(name)]
 
     def _make_clients(self) -> list[clients.LedgerClient]:
-        """Return a client for the writer endpoint and for the proxy of each region, whatever its role."""
+        """Return clients that insert rows through the writer endpoint and proxy of each region, even a secondary."""
         aims = [
             (region.name, access.find_login(region.client, region.read(), reader=False, endpoint=endpoint).uri)
             for region in self._regions

@@ -25,9 +25,10 @@ from borealis_manage.importing.mysql.tables import TargetTable, read_tables
 
 
 def rehearse(context: ImportContext) -> Phase:
-    """Test that the import's final step will succeed, and return the import's phase.
+    """Do a trial run of the import's cut-over, and return the phase that the import has reached.
 
-    This copies the tables that are not replicated and creates the triggers and events, and then undoes both.
+    This copies the tables that replication does not cover to the target, creates the triggers and scheduled events
+    there, and then undoes both.
     """
     if context.phase > Phase.REHEARSED:
         return context.phase
@@ -103,7 +104,7 @@ def _complete_rows(context: ImportContext, options: CutoverOptions) -> None:
 
 
 def _find_tables(context: ImportContext) -> list[TargetTable]:
-    """Return the tables that both servers have."""
+    """Return the imported tables that exist in both the source and the target database."""
     there = survey.find_engines(context.source, context.plan.databases)
     return [table for name, table in read_tables(context.source, context.target, context.plan).items() if name in there]
 

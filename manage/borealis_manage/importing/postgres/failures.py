@@ -1,7 +1,7 @@
-"""Finds the table and the reason for which a worker of the subscription has failed.
+"""Finds on which table, and why, the logical replication subscription of an import has failed.
 
-PostgreSQL reports the reason only in the server log. If the command cannot read that log, it copies the affected tables
-itself, in a transaction that it rolls back. No message quotes a row.
+PostgreSQL reports the reason only in the server log. If `borealis import` cannot read that log, it reproduces the error
+by copying the affected tables itself, in a transaction that it rolls back. No message quotes a row.
 """
 
 import itertools

@@ -92,7 +92,7 @@ def explain(error: psycopg.Error) -> str:
 
 
 def attempt(session: Session, statement: str, note: str) -> Iterator[str]:
-    """Run a statement, and yield a note with the reason if the server refuses it."""
+    """Run a statement. If the server rejects it, yield the warning text `note` followed by the server's error."""
     try:
         session.execute(statement)
     except psycopg.Error as error:

@@ -51,7 +51,12 @@ def check_source(source: Session, *, by_dump: bool) -> list[str]:
 def begin(
     job: Import, *, by_dump: bool, leave_out: list[str], inside: Mapping[str, str], accept_differences: bool = False
 ) -> tuple[Phase, ImportPlan]:
-    """Copy roles and schema, and start the replication. Return the import's phase and plan."""
+    """Copy roles and schema, and start the replication. Return the import's phase and plan.
+
+    With `by_dump`, rows are copied by a dump instead of logical replication. `leave_out` lists objects to omit.
+    `inside` overrides the connection parameters with which the target reaches the source. With `accept_differences`,
+    the current differences between the two schemas become warnings instead of errors.
+    """
     with job.source.session() as source, exclusive(job) as target:
         if read_record(target) is None:
             _copy_schema(job, source, target, by_dump=by_dump, leave_out=leave_out)

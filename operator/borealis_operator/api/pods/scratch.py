@@ -1,4 +1,4 @@
-"""`spec.instance.scratch`: the volume on which an instance keeps its data directory, as long as its pod exists."""
+"""Parse `spec.instance.scratch`: the ephemeral Kubernetes volume that holds an instance's data directory."""
 
 from dataclasses import dataclass
 from typing import Final
@@ -55,7 +55,7 @@ def _find_volume(pod: Raw) -> Raw:
 
 
 def has_scratch(pod: Raw, asked: Scratch) -> bool:
-    """Whether a live instance pod was made with the volume `asked`; equal quantities may be written differently."""
+    """Whether an instance pod's ephemeral disk has the StorageClass and size in `asked`, whatever the size's unit."""
     live = read_scratch(pod)
     return live.class_name == asked.class_name and _amount(live) == _amount(asked)
 

@@ -18,11 +18,11 @@ from borealis_operator.render.secrets import INHERITED
 
 
 def decide_fingerprint(facts: Facts, password: str) -> str:
-    """Return the hash that marks the master password as possibly stale; empty if a writer may apply `password`.
+    """Return the hash of the master password that must not be applied because it may be stale; empty if there is none.
 
-    In a secondary region, the database gets its password by replication, so the local Secret may be outdated. The hash
-    is stored in the master Secret. It is not updated while replication is down: a password that the user changes then
-    is newer than the database's, so a failover applies it.
+    `password` is the one in this region's master Secret, where the hash is stored too. In a secondary region, the
+    database gets its password by replication, so the Secret may be outdated. The hash is not updated while replication
+    is down: a password that the user changes then is newer than the database's, so a failover applies it.
     """
     live = facts.live("Secret", master_name(facts.cluster.name))
     kept = read_secret(live or {}, INHERITED)

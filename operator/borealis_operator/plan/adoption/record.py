@@ -1,4 +1,4 @@
-"""Maintain the record that a later DBCluster needs to adopt the volume, and annotate the DBCluster with its ID."""
+"""Maintain the ConfigMap that a later DBCluster needs to adopt the volume, and the annotation with the volume's ID."""
 
 from collections.abc import Iterator
 from typing import Final
@@ -38,9 +38,9 @@ KEPT: Final = (
 
 
 def record_steps(facts: Facts) -> Iterator[Action]:
-    """Write the ConfigMap that lets a later DBCluster adopt this volume, then annotate the DBCluster with its ID.
+    """Write the ConfigMap that lets a later DBCluster adopt this volume, then annotate the current DBCluster.
 
-    The annotations come second, because they imply that the ConfigMap exists.
+    The annotations contain the volume's ID. They come second, because they imply that the ConfigMap exists.
     """
     cluster = facts.cluster
     if facts.volume is None or not cluster.status.engine_version:
@@ -59,7 +59,7 @@ def record_steps(facts: Facts) -> Iterator[Action]:
 
 
 def describe_spec(spec: ClusterSpec) -> dict[str, str]:
-    """Return the master user name and the image variant, which a DBCluster that adopts this volume must also have.
+    """Return `masterUsername` and `imageVariant`, which must be the same in a DBCluster that adopts this volume.
 
     The volume configuration does not contain these two spec fields, so they are recorded separately.
     """

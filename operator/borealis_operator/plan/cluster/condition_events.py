@@ -99,7 +99,10 @@ def condition_events(before: Sequence[Mapping[str, Any]], after: Sequence[Condit
 
 
 def _is_proxy_starting(new: Condition, *, served: bool) -> bool:
-    """Return whether the proxy is not ready only because it is being created, or there is no writer."""
+    """Return whether the proxy is not ready only because it is being created, or there is no writer.
+
+    `new` is the new ProxyReady condition, and `served` says whether the previous one was True.
+    """
     return new["status"] == "False" and new["reason"] != LOGIN_FAILED and not (served and new["reason"] == NO_POD_READY)
 
 

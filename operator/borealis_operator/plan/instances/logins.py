@@ -1,4 +1,4 @@
-"""Build the login policy that every instance should enforce, and report whether they do.
+"""Build the policy that maps token identities to database roles, and report whether every instance enforces it.
 
 Invariants:
 - The master user and Borealis's own roles never use token authentication, so no mapping locks them out.
@@ -117,7 +117,10 @@ def _read_access_key(facts: Facts, name: str) -> tuple[str, str]:
 
 
 def _complete_name(mapping: RoleMapping, namespace: str) -> str:
-    """Return the name of an identity as the agent derives it from a token."""
+    """Return the name of a role mapping's identity in the form that the agent derives from a login token.
+
+    A ServiceAccount is qualified with `namespace` if it has none, and an AWS ARN is normalized.
+    """
     if mapping.kind is IdentityKind.SERVICE_ACCOUNT and "/" not in mapping.name:
         return f"{namespace}/{mapping.name}"
     return reduce_arn(mapping.name) if mapping.kind is IdentityKind.AWS else mapping.name

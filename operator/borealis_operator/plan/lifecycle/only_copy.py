@@ -77,8 +77,8 @@ def _recall_writer(facts: Facts) -> InstanceStatus | None:
 def check_deletion(facts: Facts) -> Wait | None:
     """Return why a cluster's deletion must wait, if its log has commits that no replica is known to have replayed.
 
-    A backup or another region depends on replay, so it might be unable to recover those commits. Only this cluster can
-    repair that, from its writer's files.
+    A restore or another region can recover those commits only by replaying the log, which might fail. The writer's data
+    files would then be the only usable copy.
     """
     if facts.writer or facts.is_secondary or find_resyncing(facts):
         return _find_unreplayed(facts, Operation.DELETE)

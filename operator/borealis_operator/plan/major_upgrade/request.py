@@ -57,7 +57,10 @@ class Assignment:
 
 
 def find_state(facts: Facts, field: str) -> UpgradeState | None:
-    """Return the state of the requested upgrade or check: the recorded one, or a new one. None if not requested."""
+    """Return the state of the requested major upgrade or its dry run; None if it is not requested.
+
+    `field` selects `status.upgrade` or `status.upgradeCheck`. A new request gets a new state instead of the stored one.
+    """
     cluster = facts.cluster
     known = read_upgrade_state(facts.cluster.status, field)
     asked = cluster.upgrade_check if field == CHECK else f"{cluster.spec.asked_version}/{cluster.upgrade_retry}"
@@ -121,7 +124,7 @@ def is_switching(facts: Facts) -> bool:
 
 
 def find_image(facts: Facts, major: str) -> str:
-    """Return the engine image of another major version, in the cluster's variant; empty if the chart has none."""
+    """Return the engine image for `major` and the cluster's `spec.imageVariant`; empty if the Helm chart has none."""
     return facts.images.get(name_image(major, facts.cluster.spec.image_variant), "")
 
 
@@ -220,7 +223,10 @@ def find_leading_upgrader(facts: Facts) -> Pod | None:
 
 
 def find_upgrade_request(facts: Facts) -> OperationRequest | None:
-    """Return the upgrade as an operation request. It blocks other operations only during the cut-over."""
+    """Describe the pending major upgrade for the scheduling of the cluster's operations; None if none is due.
+
+    The upgrade blocks other operations only while the cluster switches to the new version.
+    """
     state = find_state(facts, UPGRADE)
     if state is None or state.step.is_final or state.step is UpgradeStep.SCHEDULED:
         return None

@@ -30,8 +30,8 @@ CATCH_UP_S: Final = 900.0  # for a secondary to receive the commits from before 
 def choose_announcement(facts: Facts, known: GlobalConfig, agenda: Agenda) -> UnfitReason | None:
     """Return the reason that a stopping or deleted cluster gives other regions for being unable to become the primary.
 
-    Return None if the cluster is neither being stopped nor deleted. A primary that is itself being deleted waits for
-    this region to receive its log, unless the reason is `DELETING`.
+    Return None if the cluster is neither being stopped nor deleted. The reason `DELETING` tells the primary region that
+    its own deletion need not wait for this region to replicate its log.
     """
     if not agenda.is_requested(Operation.DELETE):
         stopping = UnfitReason.STOPPING if known.seeded else UnfitReason.NOT_SEEDED

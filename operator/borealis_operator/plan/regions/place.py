@@ -204,10 +204,10 @@ def _describe_role(config: VolumeConfig) -> tuple[bool, int, int]:
 
 
 def peer_pins(facts: Facts, config: VolumeConfig) -> tuple[Pin, ...]:
-    """Return, for each peer region, a pin that makes the volume retain the log it still needs, up to a size limit.
+    """Return a pin for each peer region, so that the volume retains the log that the peer needs, up to a size limit.
 
     Moving a pin rewrites the volume configuration, so a pin advances only when that allows a page image to be deleted.
-    A region that was removed from the spec keeps its pin for the retention notice period.
+    A region that was removed from the spec keeps its pin for an hour, so that the user can revert the edit.
     """
     if config.regions is None:
         return ()

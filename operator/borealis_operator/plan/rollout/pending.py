@@ -21,7 +21,11 @@ from borealis_operator.render.objects import rfc3339
 
 
 def render_pending(a: InstancesAssessment) -> list[dict[str, Any]]:
-    """Return `status.pendingMaintenance`: a new engine image, each other cause of restarts, and reduced retention."""
+    """Return `status.pendingMaintenance`.
+
+    It has an entry for each pending upgrade, each other reason to restart pods, and each delayed spec change that will
+    delete data, such as a shorter retention period.
+    """
     facts = a.facts
     rollout = a.rollout
     causes = {SPEC_CHANGED: [pod.name for pod in find_changed(a.storage)]}
@@ -74,9 +78,10 @@ def request_steps(a: InstancesAssessment) -> Iterator[InOrder]:
 
 
 def _is_done(a: InstancesAssessment) -> bool:
-    """Return whether all restarts are complete and the last pod is up.
+    """Return whether all pending restarts of the cluster's pods are complete, and the last restarted pod is up.
 
-    All instances must have the current parameters, because only they know which ones need a restart.
+    Every instance must also have received the current parameters, because only an instance can tell whether a changed
+    parameter requires a restart.
     """
     facts = a.facts
     settings = a.settings

@@ -16,7 +16,7 @@ from borealis_operator.plan.storage.pages_report import describe_maker
 
 
 def ask_materializers(a: Assessment) -> Iterator[AskFinalBackup]:
-    """Request the final backup from each materializer that is not working on it, as after a restart."""
+    """Request the final backup from each materializer that has not begun it, or has lost the request in a restart."""
     for pod in a.facts.materializer_pods:
         status = pod.instance_status
         if status and status.backup and not status.backup.finishing and not pod.terminating:

@@ -21,9 +21,10 @@ UPLOAD_TIMEOUT_S: Final = 600.0  # how long a scheduled Snapshot may pin the vol
 
 
 def schedule_steps(facts: Facts, reached: BackupStatus | None) -> Iterator[InOrder]:
-    """Delete stuck and surplus scheduled Snapshots, and create a Snapshot if the schedule says so.
+    """Create a Snapshot if one is due. Delete scheduled ones that have expired or whose upload has timed out.
 
-    If several scheduled times were missed, only one Snapshot is created.
+    If several scheduled times were missed, only one Snapshot is created. `reached` is the backup's status: a Snapshot
+    is created only while the backup is healthy and up to date.
     """
     own = sorted((s for s in facts.snapshots if s.scheduled and not s.deleting), key=lambda s: s.scheduled)
     waiting = [s for s in own if s.backup is None]

@@ -109,7 +109,10 @@ def _entry(facts: Facts, member: Member) -> Mapping[str, Any]:
 
 
 def _loss(member: Member, claim: Claim | None, status: StorageStatus | None, *, joins: bool) -> str:
-    """Return why the member's disk is certainly lost; empty if it is not."""
+    """Return why the member's disk is certainly lost; empty if it is not.
+
+    `claim` is the member's PVC. A member that `joins` as a replacement must have a PVC that was created for it.
+    """
     if claim is None:
         return "has lost its claim"
     owner = claim.member

@@ -114,7 +114,10 @@ class Rows:
             yield replace(self, images=self.images[start:at])
 
     def as_counterpart(self, columns: Sequence[ValueSize]) -> Self:
-        """Convert a single-row UPDATE into an INSERT of the resulting row, or a single-row INSERT into an UPDATE."""
+        """Convert a single-row UPDATE into an INSERT of the resulting row, or a single-row INSERT into an UPDATE.
+
+        The UPDATE has the inserted row as both its before image and its after image.
+        """
         if self.change is RowChange.INSERT:
             return replace(self, change=RowChange.UPDATE, bitmaps=self.bitmaps * 2, images=self.images * 2)
         after = self.images[_skip_image(self.images, 0, self.bitmaps[0], columns) :]

@@ -2,5 +2,5 @@
 
     files > cuts
 
-See decision 111.
+In this diagram, a module may import only those to its right. See decision 111.
 """

@@ -1,7 +1,7 @@
 """The files of one server's binlog. The newest ones are on its disk; older ones are *stubs* until they expire.
 
-A stub contains only the header of its file, and is marked with the sticky bit. When a consumer opens a stub, the
-preloaded library substitutes a full copy, which the agent builds from the volume.
+A stub contains only the header of its file, and is marked with the sticky bit. When mysqld opens a stub for a consumer
+(an external replication client), the preloaded library substitutes a full copy, which the agent builds from the volume.
 
 Invariant: no consumer reads a stub, or a file that lacks a transaction. If the volume cannot supply it, the consumer
 gets an error.
@@ -82,7 +82,8 @@ class BinlogFiles:
     def lay_out(self, *, has_clients: bool) -> Path:
         """Before mysqld starts, create header-only placeholders for the binlog files that the volume retains.
 
-        Return the path of the first binlog file that mysqld itself will write.
+        Return the path of the first binlog file that mysqld itself will write. A server that serves no clients
+        (`has_clients` is False), such as the materializer, gets no placeholders.
         """
         cuts, description = read_cuts(self._data, start=find_binlog_start(self._records.history), end=self._position)
         self._has_clients = has_clients
@@ -101,7 +102,10 @@ class BinlogFiles:
         return self._path(len(self._files))
 
     def note_cut(self, lsn: Lsn, executed: str) -> None:
-        """Record the server's position, which must lie between two transactions, as a binlog file boundary."""
+        """Record `lsn`, which must lie between two transactions, as a point at which a rebuilt binlog file may begin.
+
+        `executed` is the server's GTID set at that LSN.
+        """
         self.cuts = add_cut(self.cuts, Cut(lsn, executed, time.time()))
 
     def store_cuts(self, description: bytes) -> None:
@@ -164,7 +168,10 @@ class BinlogFiles:
                     self._make_stub(number, self._read_head(number))
 
     def _find_files(self, position: Lsn) -> None:
-        """Forget the files that mysqld has purged, and record those that it has created since the last call."""
+        """Update the list of binlog files with those that mysqld has purged or created since the last call.
+
+        `position` is an LSN below which all transactions are in the binlog.
+        """
         while len(self._files) > 1 and not self._path(oldest := min(self._files)).exists():
             del self._files[oldest]
         while self._path((newest := max(self._files)) + 1).exists():

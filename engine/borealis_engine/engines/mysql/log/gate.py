@@ -37,7 +37,8 @@ LONGEST_DELAY_S: Final = 1.0  # maximum delay of one commit group while the writ
 class Gate(asyncio.Protocol):
     """Holds back one mysqld's commits at the binlog sync, until their transactions are durable on the volume.
 
-    Invariant: `_durable <= _offered <= end`.
+    Invariant: the durable LSN (`_durable`) is at most the end of the log passed to the volume (`_offered`), which is at
+    most the end of the log built from the binlog (`end`).
     """
 
     source = "source_mysql"
@@ -165,7 +166,8 @@ class Gate(asyncio.Protocol):
     def keep(self, rest: bytes) -> None:
         """Continue handling commits in Python, because the native fast path has declined to take over.
 
-        No action is needed, since `describe` only copied the state when it prepared the handover.
+        No action is needed: the fast path was offered only a copy of the state, including mysqld's unparsed input
+        `rest`.
         """
 
     def lend(self) -> None:

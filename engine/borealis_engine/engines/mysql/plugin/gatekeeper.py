@@ -116,7 +116,11 @@ class _Vetting:
         self._lock: tuple[Session, TableDefinition] | None = None  # keeps the table empty, until `held` is left
 
     async def decide(self) -> str:
-        """Return the reply to the plugin: empty to allow the statement, an error, or a directive (see `frames`)."""
+        """Return the reply to the mysqld plugin: empty to allow the statement, an error message, or an instruction.
+
+        An instruction makes the plugin run the statement without generating a primary key, run it only if its table is
+        not temporary, or insert clauses into it.
+        """
         try:
             async with asyncio.timeout(ANSWER_S):
                 if not self._client:
@@ -129,8 +133,9 @@ class _Vetting:
     async def hand_over(self, reader: asyncio.StreamReader) -> None:
         """Pass the agent's lock on an empty table to the client's DDL statement, with no write in between.
 
-        The statement was allowed only because the table is empty. So the lock is kept until the statement is queued for
-        it ahead of all writers, or has ended. If the lock cannot be kept that long, the statement is cancelled.
+        The statement was allowed only because the table is empty. So the lock is kept until the statement is waiting
+        for the lock ahead of all writing sessions, or has ended, which closes the plugin's connection `reader`. If the
+        lock cannot be kept that long, the statement is cancelled.
         """
         if self._lock is None:
             return
@@ -290,7 +295,11 @@ def _read_selection(code: Code, table: TableDefinition) -> tuple[list[str], bool
 
 
 def _read_unparsed(question: _Question) -> tuple[TableDefinition | None, int]:
-    """Return the table that a query defines, and the byte offset just after the table's name."""
+    """Parse a CREATE TABLE or ALTER TABLE whose syntax mysqld has not checked yet.
+
+    Return the table's definition and the byte offset just after its name, or (None, 0) for any other statement and for
+    one that cannot be parsed.
+    """
     tokens = list(split_tokens(question.statement, question.sql_mode))
     ends = zip(tokens, accumulate(len(token.text) for token in tokens), strict=True)
     code = {end: token for token, end in ends if token.kind not in (TokenKind.SPACE, TokenKind.COMMENT)}

@@ -1,4 +1,4 @@
-"""Lists the pages in a writer's buffer pool for `images.lazy.hot_pages`. InnoDB writes the list into a file."""
+"""Lists the pages in a writer's buffer pool, from InnoDB's dump file, so that new instances fetch them first."""
 
 import asyncio
 import logging

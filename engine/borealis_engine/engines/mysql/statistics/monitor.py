@@ -1,6 +1,7 @@
-"""The account and the sessions in which the metric queries of users run.
+"""Runs user-defined metric queries on MySQL, under a dedicated monitoring account.
 
-Invariant: a session logs in as that account. It runs one SELECT in a read-only transaction, which is never committed.
+Invariant: each session logs in as the monitoring account, and runs one SELECT in a read-only transaction that is never
+committed.
 """
 
 from collections.abc import AsyncIterator, Sequence
@@ -38,7 +39,7 @@ class MysqlMonitor:
     sessions: Sessions  # of the agent
 
     async def fetch_series(self) -> Sequence[Sequence[object]]:
-        """Run the query in its database."""
+        """Run the user-defined metric query read-only, and return one row of labels and value for each time series."""
         query = self.query
         names = map(quote_name, (*query.labels, VALUE))
         columns = ", ".join(f"left(cast(metric.{name} as char), {LONGEST_LABEL})" for name in names)

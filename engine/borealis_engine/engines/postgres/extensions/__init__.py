@@ -2,5 +2,6 @@
 
     creation > planted | parameters > descriptions
 
-The files NAME.borealis.toml in this folder describe those of Borealis's own images.
+In this diagram, a module may import only those in layers to its right. The files NAME.borealis.toml in this folder
+describe the extensions in Borealis's own engine images.
 """

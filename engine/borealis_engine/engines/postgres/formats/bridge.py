@@ -1,8 +1,8 @@
-"""Renders empty WAL that leads logical decoding from an earlier LSN to the checkpoint of a major upgrade. Pure.
+"""Builds filler WAL that logical decoding reads from an earlier LSN up to a major upgrade's checkpoint. No I/O.
 
-Debezium refuses a slot whose restart_lsn is above its stored offset, and that offset lies in the old version's WAL.
-So an upgraded slot keeps its restart_lsn, and its decoding reads a *bridge* instead of the old WAL: one segment switch
-in each segment, and then the branch's checkpoint, the *landing*.
+Debezium refuses a slot whose restart_lsn is above its stored offset, and that offset lies in the old version's WAL. So
+an upgraded slot keeps its restart_lsn, and its decoding reads a *bridge* instead of the old WAL: one segment switch in
+each segment, and then the checkpoint with which the new version's WAL begins, called the *landing*.
 
 The bridge exists only in a writer's pg_wal. The volume's log is unchanged, and no server replays the bridge.
 """
@@ -53,7 +53,7 @@ def begins_segment(page: bytes, start: Lsn) -> bool:
 
 
 def link_landing(page: bytes) -> bytes:
-    """Rewrite the WAL page with a major upgrade's checkpoint, so that logical decoding can read into it.
+    """Rewrite the WAL page with a major upgrade's checkpoint, so that logical decoding accepts that record.
 
     Decoding arrives from filler segments that stand in for the old version's WAL, and requires an unbroken xl_prev
     chain. In the volume's WAL, the checkpoint is the tail of a larger record and has no xl_prev (see `checkpoint`). The

@@ -1,6 +1,7 @@
 """What differs between PostgreSQL's major versions. docs/develop/add-a-major-version.md says how to add one.
 
-The preloaded library has no such table: it recognizes a version by the symbols that the server exports.
+Borealis's C library that is preloaded into PostgreSQL needs no list of these differences: it recognizes a version by
+the symbols that the server exports.
 """
 
 from collections.abc import Mapping

@@ -48,6 +48,7 @@ class CheckpointKeeper:
         """Prepare to schedule checkpoints on the writer at `sql_address`.
 
         `durable` returns the volume's durable LSN, and `newest` its newest complete page image, if there is one.
+        `light` requests checkpoints that write no dirty buffers, if the server supports them.
         """
         self._sql_address = sql_address
         self._file = file

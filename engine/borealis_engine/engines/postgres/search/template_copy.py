@@ -21,7 +21,11 @@ class TemplateCopy:
         self._size = 0
 
     def add_page(self, block: BlockReference) -> None:
-        """Load a page of pg_class now, or buffer a page that may belong to another tracked catalog."""
+        """Process a page that CREATE DATABASE has written to the WAL.
+
+        A page of pg_class is parsed now. One that may belong to pg_namespace or pg_inherits is buffered until pg_class
+        identifies the files of those catalogs.
+        """
         is_candidate = block.file >= FIRST_USER_OID and block.number < CANDIDATE_PAGES and self._size < CANDIDATE_BYTES
         if self.catalog.files.get(block.file) == PG_CLASS:
             self.catalog.load_pages([block], is_template=True)

@@ -1,9 +1,9 @@
 """Recreates the logical slots in an upgraded database, at the LSN where its WAL will continue.
 
-The slots' consumers have already confirmed all of the old WAL (`draining`). The new server creates a slot with each old
-name, and a decoding snapshot. Slot and snapshot are then stored with the LSN of the checkpoint at which the upgraded
-WAL begins. Decoding loads a snapshot at such a record (SnapBuildSerializationPoint, snapbuild.c), so it sees even the
-first transaction after the checkpoint.
+The slots' consumers have already confirmed all of the old WAL (see the module `draining`). The new server creates a
+slot with each old name, and a decoding snapshot. Slot and snapshot are then stored with the LSN of the checkpoint at
+which the upgraded WAL begins. Decoding loads a snapshot at a shutdown checkpoint (SnapBuildSerializationPoint,
+snapbuild.c), so it sees even the first transaction after the checkpoint.
 
 A slot's restart_lsn stays in its old segment. Filler WAL (`formats.bridge`) leads from there to the checkpoint.
 """

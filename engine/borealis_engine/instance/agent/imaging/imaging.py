@@ -58,7 +58,10 @@ class ImageStream(Protocol):
     """Uploads blobs while a page image is still being captured. `BlobStream` implements it."""
 
     def send(self, blob: str, path: Path, *, is_encrypted: bool, on_full: Callable[[], None] = ...) -> Future[None]:
-        """Begin to upload a blob, from any thread."""
+        """Start uploading the file `path` as the blob named `blob`. Any thread may call this.
+
+        `on_full` is called if the storage nodes have no space for the blob.
+        """
 
     def mark_away(self, members: Set[MemberId]) -> None:
         """Mark members as unreachable: uploads and the next publication skip them until they make progress."""
@@ -125,7 +128,9 @@ class Imaging:
         """Prepare to make page images of `directory`.
 
         `capture` reads the directory's changes, and `rebase` switches its disk cache to a newly published image.
-        `config` and `history` return the volume's current configuration and epoch history.
+        `config` and `history` return the volume's current configuration and epoch history. `policy` sets how much of
+        each image is verified against the directory. `is_full` returns whether the writer is read-only for lack of
+        space, and `buffers` is the size of the server's buffer pool in bytes.
         """
         self.newest: HeldImage | None = None  # the newest image that is known to be complete
         self.problem = ""  # why the last attempt failed; empty once an image was captured
@@ -201,7 +206,7 @@ class Imaging:
         return int(CLAIM_SHARE * find_smallest_claim(self._config()))
 
     def note_written(self, size: int, replayed: Lsn) -> None:
-        """Record that the server has written `size` bytes to its files since the last capture."""
+        """Record that replay up to `replayed` has written `size` bytes to data files since the last page image."""
         logged = max(0, replayed - self._captured)
         self._space.note_changes(written=size, logged=logged)
         self.pace.written = max(0, size - logged)
@@ -209,8 +214,9 @@ class Imaging:
     async def make_if_due(self, quiesced: Quiesced, replayed: Lsn, *, repeated_s: float = 0.0) -> None:
         """Capture a page image if one is due, and publish it in the background.
 
-        `repeated_s` is replay time that every new replica would have to spend again, as for long statements, and makes
-        an image due sooner.
+        `quiesced` pauses the server for the capture. `repeated_s` is the time spent so far on replaying slow
+        operations, such as long statements. Every new replica would have to repeat them, so they make an image due
+        sooner.
 
         Raise ImageVoid if the volume can never accept the last image, DirectoryDamaged if a local page is corrupt, and
         BlobUnavailable if a missing page cannot be read. The instance then has to restart with a new data directory.
@@ -423,8 +429,9 @@ class Imaging:
     async def _differs(self, captured: Captured, *, whole: bool) -> bool:
         """Return whether a captured page image differs from the data directory, and log the differences.
 
-        Replay is paused during the comparison, so the next capture is delayed by the same duration. Otherwise replay
-        might never catch up when every image is compared.
+        With `whole`, the entire image is compared, and otherwise possibly only a share of its extents. Replay is paused
+        during the comparison, so the next capture is delayed by the same duration. Otherwise replay might never catch
+        up when every image is compared.
         """
         began = time.monotonic()
         try:

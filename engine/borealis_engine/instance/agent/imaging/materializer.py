@@ -62,7 +62,7 @@ IMAGE_S: Final = 3600.0  # seconds after which the capture of an image is report
 
 
 class Backup(Protocol):
-    """What the materializer needs of `backup.maker.BackupMaker`."""
+    """The interface through which the materializer runs the continuous backup. `BackupMaker` implements it."""
 
     @property
     def status(self) -> BackupStatus:
@@ -80,7 +80,10 @@ class Backup(Protocol):
 
 
 class Materializer:
-    """Makes page images, starting a new replica after each failure. `end` resets the per-replica state."""
+    """Runs a database server without clients that replays the log, and makes page images from its files.
+
+    After each failure, the method `end` discards the server and its state, and a new server is started.
+    """
 
     member_health: tuple[MemberHealth, ...] = ()  # only a writer tracks the health of members
 
@@ -200,7 +203,10 @@ class Materializer:
         """Do nothing: a materializer has no clients."""
 
     async def _launch(self, replica: Replica) -> None:
-        """Start a server with write tracking. Request a larger disk if the start fails for lack of space."""
+        """Start the database server, and track which pages it writes.
+
+        If the start fails for lack of space, report to the operator that the pod needs a larger disk.
+        """
         try:
             files = await replica.lay_out()
             notes = await self._prepare_imaging(replica, files)
@@ -301,7 +307,9 @@ class Materializer:
 
     def _ask_for_disk(self) -> None:
         if not self._disk_needed:
-            log.warning("the disk is too small for the files that must stay local (spec.instance.scratch)")
+            log.warning(
+                "the materializer's disk is too small for the files that cannot be evicted: see spec.instance.scratch"
+            )
             self._disk_needed = 2 * DiskSpace.of(self._setup.data).size
             self._on_change()
 
@@ -320,7 +328,10 @@ class Materializer:
         await self._clear()
 
     async def _clear(self) -> None:
-        """Stop making images and delete their scratch files. The data directory is already gone, or was never used."""
+        """Stop making page images and delete their temporary files.
+
+        The caller must already have deleted the data directory, unless no server has used it.
+        """
         if self._imaging is not None:
             await self._imaging.aclose()
         if self._scratch is not None:

@@ -63,7 +63,10 @@ class Stall:
 
 
 def _is_healthy(last: ReplayState, seen: ReplayState) -> bool:
-    """Return whether replay advances, waits for a good reason, or has nothing to do."""
+    """Return whether replay has advanced from `last` to `seen`, has no log to replay, or is delayed normally.
+
+    Normal delays are a conflicting query, a long transaction or statement, and a large record that is still arriving.
+    """
     if seen.replay > last.replay or seen.wait in (Wait.QUERY, Wait.WORK):
         return True
     if seen.replay < seen.whole:  # a long record takes a while to arrive

@@ -1,7 +1,7 @@
-"""Decides whether a reader has caught up enough to serve clients, and whether it still follows the volume. Pure.
+"""Decides whether a reader has caught up enough to serve clients, and whether it is stuck on an old epoch. No I/O.
 
-Invariant: a reader that has replayed all log offered to it, but stays on an older epoch, attaches again, because
-nothing else moves it to the new one. Unreachable storage nodes are no reason to restart a reader.
+Invariant: a reader that has replayed all log offered to it, but stays on an older epoch, restarts from a page image,
+because nothing else moves it to the newest epoch. Unreachable storage nodes are no reason to restart a reader.
 """
 
 from dataclasses import dataclass
@@ -34,7 +34,7 @@ class Sight:
 
 
 def sight(records: RecordStream, progress: ReplayProgress) -> Sight:
-    """Return the present state of a reader."""
+    """Return a reader's current LSNs and epochs, from its incoming log stream and its server's replay progress."""
     return Sight(
         passed=records.passed,
         whole=records.whole,

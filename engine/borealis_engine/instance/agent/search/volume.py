@@ -1,4 +1,4 @@
-"""The page images and the log that a volume retains, as a search reads them."""
+"""Reads a volume's retained page images and log, to search for transactions that destroyed data."""
 
 import asyncio
 from collections.abc import AsyncGenerator
@@ -30,7 +30,10 @@ PAUSE_S: Final = 0.1
 
 
 class SearchedVolume:
-    """Read access to a volume for one search. It pins the oldest page image, and thus all log, until `aclose`."""
+    """Reads a volume during one search of its log for transactions that destroyed data.
+
+    It pins the oldest page image, and thus all retained log, until `aclose`.
+    """
 
     def __init__(self, members: Members, zone: str) -> None:
         self.history: History = ()  # set by `list_starts`

@@ -1,12 +1,12 @@
 """Makes a cleanly shut down data directory the current database of its volume, on a new log branch (decision 044).
 
-An epoch that is marked as a backtrack publishes the directory as a page image, and writes one record at which every
-replica stops. Every instance then attaches again from that image.
+The agent wins an election for a new epoch, which is marked as a backtrack. It then publishes the directory as a page
+image, and writes one record at which every replica stops. Every instance then attaches again from that image.
 
 Invariants:
 - The image is committed before its record is written. The branch has begun if the next election finds the record.
   Otherwise the epoch wrote nothing and is dropped from the history, and the database is unchanged.
-- A branch never begins after another writer has served.
+- A branch never begins if another writer has written log since the directory was prepared.
 """
 
 import asyncio
@@ -55,7 +55,10 @@ class Branching:
         self._images = images
 
     def new_leadership(self, log: LogFormat, *, known: Epoch = NOBODY, mark: BacktrackMark | None = None) -> Leadership:
-        """Return a candidacy for an existing volume. The writer of epoch `known` is known to have stopped."""
+        """Return a `Leadership` with which this pod can campaign to lead an existing volume.
+
+        `known` is an epoch whose writer has certainly stopped. `mark` labels the new epoch as a backtrack.
+        """
         return Leadership(
             config=self._members.config,
             tls=self._identity.tls,
@@ -83,6 +86,9 @@ class Branching:
 
         This wins an election (`lead`), and then publishes the files as a page image and writes the log record that
         starts the branch (`write`).
+
+        `name` identifies the backtrack. Raise Overtaken if an epoch later than `after` has written log. `on_full` is
+        called if the storage nodes have no space for the image.
         """
         async with self.lead(restored.log, name, after=after) as leadership:
             await self.write(leadership, restored, on_full=on_full)

@@ -1,12 +1,13 @@
-"""The first image of a new volume: an empty database, or the content of another volume or of a backup at some point.
+"""Creates a new volume's initial content: an empty database, or a past state of another volume or of a backup.
 
-Restored files get a new log in epoch 1, like that of every new volume. Image 0 has this log alone. The files become
-an image of pages, which is published before the volume begins. It borrows the blobs of its origin instead of copying
-them (decisions 045 and 054), unless `source_keys` forbids that.
+A clone or restore gets a new log in epoch 1, as every new volume does. Its initial page image (image 0) contains only
+that log. The restored files become a second page image, which is published before the volume is initialized. That image
+references the source's blobs instead of copying them (decisions 045 and 054), unless the rules for encryption keys in
+the module `source_keys` forbid that.
 
-Invariants: no volume begins before its origin has promised to keep what it borrows. Several instances may make a first
-image, and only the winner's may be used. So each log begins at a random position, and an image is valid only if it lies
-in the volume's log.
+Invariants: a volume is initialized only after its source has pinned the referenced blobs. Several instances may restore
+concurrently, and only the image of the one that wins the election may be used. So each starts its log at a random LSN,
+and an image is valid only if its LSN lies in the volume's log.
 """
 
 import asyncio
@@ -54,11 +55,12 @@ async def make_first_image(
     parameters: Mapping[str, str],
     is_repeated: bool = False,
 ) -> Image:
-    """Return the initial page image of a new volume. Raise ImageNotMade if the source's point cannot be reached.
+    """Return the initial page image of a new volume. Raise ImageNotMade if a clone or restore cannot reach its target.
 
-    `members` and `images` belong to the new volume. `tell` reports the current step. A server crash is blamed on the
-    source only if the attempt `is_repeated`, since the first server may simply have been killed. The user's
-    `parameters` apply only to an empty database.
+    `open_origin` opens the source volume or backup, and is None for an empty database. `members` and `images` belong to
+    the new volume. `tell` reports the current step. A server crash is blamed on the source only if the attempt
+    `is_repeated`, since the first server may simply have been killed. The user's `parameters` apply only to an empty
+    database.
     """
     if open_origin is None:
         return await asyncio.to_thread(lambda: encrypt_image(engine.create(setup, parameters), members.keys))
@@ -84,8 +86,8 @@ async def make_first_image(
 async def find_inherited_ring(open_origin: OpenOrigin | None, members: Members) -> WrappedRing | None:
     """Return the key ring whose data keys a new volume may inherit; None if it has no encrypted source.
 
-    If the source's KMS key is configured separately, it is treated as different from the new volume's KMS key, even if
-    both have the same ID.
+    Also return None if the source's KMS key is configured separately but has the same ID as the new volume's, because
+    the same ID may then refer to two different keys.
     """
     if open_origin is None:
         return None
@@ -115,7 +117,10 @@ async def _unlock(origin: Origin, members: Members) -> None:
 async def _publish(
     origin: Origin, restored: Restored, members: Members, images: ImageClient, tell: Callable[[str], None]
 ) -> Image:
-    """Upload the restored files to the new volume, and return its unencrypted initial image, which holds only log."""
+    """Publish the restored files as a page image of the new volume, and return the volume's image 0, unencrypted.
+
+    Image 0 is a separate image with the start of the new log and no files. `tell` receives progress messages.
+    """
     tell("making the first image")
     size = restored.image.alignment
     identifier = secrets.randbits(63)

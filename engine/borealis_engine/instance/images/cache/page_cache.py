@@ -83,7 +83,8 @@ class PageCache:
 
         `absent` lists the files whose pages are not on the disk yet, and must be fetched from the page image `source`.
         `evicts` means that the disk is known to be too small for all pages. `defers` means that only the files needed
-        at startup exist, and the others are created on first access. For `sockets`, see `MissingPages.create`.
+        at startup exist, and the others are created on first access. `sockets` is the directory of the Unix sockets
+        through which the server requests pages.
 
         Raise OSError if the shared map of missing pages, or the hard links to the files, cannot be created.
         """
@@ -154,12 +155,12 @@ class PageCache:
 
     @property
     def image(self) -> LaterImage | None:
-        """Return the image that the volume has to keep for this directory, if any."""
+        """Return the page image from which missing pages are fetched, and which the volume must retain; or None."""
         return self.faults.sources.image.image if self.faults.sources.image else None
 
     @property
     def wants_rebase(self) -> bool:
-        """Return whether switching to a newer page image would help, which is so once pages are being evicted."""
+        """Return whether the cache should switch to a newer page image as its source: true once it evicts pages."""
         return self.faults.evicts
 
     @property
@@ -246,9 +247,10 @@ class PageCache:
             return self._fence
 
     async def rebase(self, fence: Fence, image: LaterImage) -> None:
-        """Make `image` the source of all pages not written since `fence`. The older image is then no longer needed.
+        """Switch to the newer page image `image` as the source of pages, so that the older one is no longer needed.
 
-        Raise BlobUnavailable, ManifestMalformed or OSError, after which the older image is still in use.
+        `fence` is the record of page writes that `begin_fence` started. Pages written since then are not taken from
+        `image`. Raise BlobUnavailable, ManifestMalformed or OSError, after which the older image is still in use.
         """
         assert fence is self._fence, "a later fence has ended this one"
         tree = await read_tree(image.manifest, image.read, image.keys)

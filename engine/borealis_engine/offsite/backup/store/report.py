@@ -51,7 +51,7 @@ def _render_periods(summary: BackupSummary) -> Iterator[tuple[str, ...]]:
 
 
 def render_progress(count: int, size: int) -> str:
-    """Return how many objects and bytes a check has read so far."""
+    """Return the progress message of `backup verify`, with the number of objects and bytes read so far."""
     return f"{count} objects read, {describe_size(size)}"
 
 

@@ -137,7 +137,7 @@ async def check_backups(
 
 
 async def _find_undescribed(store: ObjectStore, cluster: str, uid: str) -> list[str]:
-    """Return the uids of backup folders that have page images but no metadata object, so that restores ignore them.
+    """Return the uids of backup folders that have page images but no metadata object. Restores ignore such folders.
 
     Either the metadata object was lost, or the folder is being created or deleted.
     """
@@ -215,6 +215,8 @@ async def _find_missing_objects(contents: Contents, *, is_newest: bool) -> Async
     A cluster may be writing to the backup concurrently. To avoid false alarms, the markers of Snapshots and of backup
     progress are listed before the objects that they refer to. Likewise, a blob counts as missing only if an image
     references it both before and after the blobs are listed.
+
+    `is_newest` means that this is the cluster's current backup. The last commit of an earlier one may have expired.
     """
     holds = await list_holds(contents)
     marked = await contents.find_marked_end()

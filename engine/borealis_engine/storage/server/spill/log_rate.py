@@ -18,7 +18,11 @@ class LogRate:
         self._steps = deque[tuple[float, float]]()  # the end and the rate of those in which the log grew
 
     def observe(self, now: float, flush: Lsn, *, is_current: bool) -> None:
-        """Record the end of the log. Growth during catch-up is ignored, since it does not reflect the writer's rate."""
+        """Update the log's growth rate from `flush`, the LSN at which this storage node's log now ends.
+
+        Growth is ignored while the node is catching up (`is_current` is False), since it does not reflect the writer's
+        rate.
+        """
         if self._last is not None and is_current:
             began, before = self._last
             if now - began < STEP_S:

@@ -162,10 +162,10 @@ class Fetching:
         self._go_on(token)
 
     def repair(self, hole: tuple[int, int], donor: MemberId) -> None:
-        """Request a corrupt log range from a peer.
+        """Fetch an intact copy of the locally corrupt LSN range `hole` from the storage node `donor`.
 
-        The request is randomly either for log below the durable LSN, which is the same on every member and verified by
-        a checksum, or for log of this node's own epoch.
+        One of two kinds of request is chosen at random. The first asks for log below the durable LSN, which is the same
+        on every member and verified by a checksum. The second asks for log of this node's own epoch.
         """
         shell = self._node
         got = bytearray()

@@ -53,7 +53,10 @@ class SimulatedReader:
         link.to_server(m.Envelope(generation=self._config.generation, sender=self.name, recipient=to, message=message))
 
     def _look(self, link: Link, replayed: int) -> None:
-        """Switch to another node if this one has sent no record for 0.5 s, because it may be lagging."""
+        """Reconnect to any storage node if replay is still at the LSN `replayed`, where it was 0.5 s ago.
+
+        The storage node at the other end of `link` may be lagging.
+        """
         if link is self._link:
             if self.replayed == replayed:
                 link.close()

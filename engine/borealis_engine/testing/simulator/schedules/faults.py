@@ -99,7 +99,10 @@ def _draw_turns(scene: Scene, can: Mishaps) -> list[tuple[float, Fault]]:
 
 
 def _draw_replacements(can: Mishaps, random: Random, *, grows: bool) -> list[tuple[float, Fault]]:
-    """Return random membership changes, and faults that disturb them, each with the time at which it occurs."""
+    """Return random membership changes, and faults that disturb them, each with the time at which it occurs.
+
+    `can` provides the faults. With `grows`, members are added to the volume instead of being replaced.
+    """
     kinds = [can.grow] if grows else [can.lose, can.lose, can.drain]
     drawn: list[tuple[float, Fault]] = [
         (random.uniform(0.1, FAULTS_S * 0.8), random.choice(kinds)) for _ in range(random.randint(1, 5))

@@ -47,7 +47,10 @@ class RegionFaults:
         return drawn
 
     def _switchover(self) -> None:
-        """Request a switchover to a random secondary in the primary's spec, and randomly in the secondaries' specs."""
+        """Request a switchover to a random secondary region.
+
+        The request is always set in the primary's spec, and in each secondary's spec with a probability of one half.
+        """
         self._leaving = self._atlas.primary
         request = self._atlas.ask(self._leaving, self._random.choice(self._atlas.secondaries))
         for region in self._atlas.secondaries:

@@ -15,7 +15,7 @@ from borealis_engine.volume.core import messages as m
 
 
 def _begin(scene: Scene) -> tuple[SimulatedAgent, SimulatedAgent]:
-    """Run one materializer without pauses, promote instance A, and return instances A and B."""
+    """Start a scenario with one materializer that never hangs. Return two instances, of which the first is promoted."""
     a, b = calm(scene)
     scene.makers[1].idle = True
     scene.makers[0].freezes = (0.0,)
@@ -33,7 +33,10 @@ def _rest(scene: Scene) -> None:
 
 
 def _old_member(scene: Scene) -> None:
-    """Stage a storage node that misses all of writer A's log, and returns before writer B has a retention plan."""
+    """Simulate a storage node that misses all log of the first writer, and returns under the second one.
+
+    The node returns before the second writer has decided which log and page images the volume retains.
+    """
     world = scene.world
     a, b = _begin(scene)
     apart = cut(scene, a, scene.nodes[5:]) | cut(scene, b, scene.nodes[5:])

@@ -1,8 +1,8 @@
 """Hands a reader's log stream to the native library, which forwards log from a storage node to the replica.
 
-The library handles only a continuous flow of log within one history. Python takes the connections back for history
-changes, idle periods, long records and a stalled replica, and continues at the library's position. Invariant: while the
-connections are lent, Python neither reads nor writes them.
+The library handles only a continuous flow of log while the epoch history is unchanged. Python takes the connections
+back for a new epoch, idle periods, long records and a stalled replica, and continues at the library's position.
+Invariant: while the library has the connections, Python neither reads nor writes them.
 """
 
 import asyncio
@@ -27,7 +27,10 @@ Report: TypeAlias = Callable[[layout.FollowerState], bool]
 
 
 class ReplicaStream(Protocol):
-    """The replication connection to the local server, in the protocol that implements `fastpath/replica.h`."""
+    """The connection on which the agent streams log to its database server, and which the C library can take over.
+
+    The library speaks the SQL engine's replication protocol through the interface in `fastpath/replica.h`.
+    """
 
     @property
     def lendable(self) -> bool:
@@ -51,7 +54,10 @@ class ReplicaStream(Protocol):
 
 
 class FeedLender:
-    """Moves one replica connection's log stream between Python and the native library, for any storage node."""
+    """Switches the forwarding of log to one replica connection between Python and the C library.
+
+    The same object is used when the log starts to come from a different storage node.
+    """
 
     def __init__(
         self,
@@ -85,8 +91,9 @@ class FeedLender:
         """Let the C library forward log to the replica if possible, and return when Python has to take over.
 
         `last` is the storage node's latest message, and `entry` the last epoch in that node's history. Both before and
-        after the call, the replica has received all log up to the position of `cutter`. A stream that the node sends at
-        intervals (batched) stays with the library only while it carries large amounts of log.
+        after the call, the replica has received all log up to the position of `cutter`, which splits the log into
+        records. `report` is called with the library's progress, and returns False to make Python take over. A stream
+        that the node sends at intervals (batched) stays with the library only while it carries large amounts of log.
         """
         is_bulk = len(last.data) >= layout.BULK
         self._conversation.read_singly(wanted=is_bulk)  # else Python would always have begun the next feed

@@ -38,7 +38,7 @@ class CopyDamaged(NetError):
 
 
 class SpillReader:
-    """Reads one instance's spilled blobs, and records in the ledger which copies are lost or damaged."""
+    """Reads one instance's spilled blobs, and marks lost or damaged copies in its location index (`Ledger`)."""
 
     def __init__(self, ledger: Ledger, connections: Connections, *, zone: str) -> None:
         self._ledger = ledger
@@ -101,7 +101,10 @@ class SpillReader:
         return b"".join(parts)
 
     async def _ask(self, blob: str, ask: Callable[[Member, Hearing], Awaitable[T]]) -> T:
-        """Return the first valid response. Retry for PATIENCE_S while an unresponsive node may have the blob."""
+        """Call `ask` for the storage nodes that have a copy of `blob`, and return the first valid response.
+
+        Retry for PATIENCE_S seconds while an unresponsive node may have the blob.
+        """
         backoff = Backoff(PAUSE_S)
         until = 0.0
         while True:
@@ -144,7 +147,10 @@ class SpillReader:
             return await ask_in_turn(self._list_sources(blob), ask, failed)
 
     def _list_sources(self, blob: str) -> list[Member]:
-        """Return the nodes of the volume that have a copy, the best one first."""
+        """Return the storage nodes that have a copy of `blob`, in the order in which to try them.
+
+        Undamaged copies come first, then nodes without a recent failure, then nodes in this instance's zone.
+        """
         copies = self._ledger.list_copies(blob)
 
         def rank(member: Member) -> tuple[bool, ...]:

@@ -77,7 +77,7 @@ class Acceptor:
         self._beats.pop(conn, None)
 
     def answers(self, conn: fx.Conn) -> bool:
-        """Return whether appends on `conn` may still be acknowledged: it is open, and no newer vote was cast."""
+        """Return whether appends on `conn` may be acknowledged: it is open, and this node voted in no later epoch."""
         return conn in self._beats
 
     def pre_vote(self, conn: fx.Conn, pre_vote: m.PreVote, now: float) -> None:

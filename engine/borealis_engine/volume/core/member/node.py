@@ -1,10 +1,12 @@
 """The state machine of one storage node in the log protocol.
 
-A node accepts only messages of its own generation. A node that its configuration does not name is retired and refuses
-all requests. Promises, appends and acks are in `acceptor`, truncation and entry of an epoch in `catchup`, what
-readers get in `serving`, the order of durability in `pipeline`.
+A node accepts only messages sent under its own configuration generation. A node that its configuration does not list is
+retired and refuses all requests. The module `acceptor` handles votes, appends and acknowledgements, `catchup` truncates
+the log and enters a new epoch, `serving` answers readers, and `pipeline` delays responses until their records are
+durable.
 
-A shell passes in messages and times, calls `effects()` after every input, and carries out the effects in order.
+The I/O layer passes in messages and times, calls `effects()` after every input, and executes the returned actions in
+order.
 """
 
 from collections.abc import Callable, Mapping
@@ -92,7 +94,7 @@ class Node:
 
     @property
     def durable(self) -> DurableState:
-        """The state on the disk, as far as `persisted` has confirmed it."""
+        """The node's state, such as its vote and the end of its log, counting only the synced journal records."""
         return self._pipe.held
 
     @property
@@ -107,7 +109,7 @@ class Node:
 
     @property
     def reformatted(self) -> bool:
-        """Whether the disk was formatted again after it had become this member's."""
+        """Whether the disk was reformatted, losing its votes and log, since the configuration recorded its ID."""
         return is_reformatted(self.config, self.member, self.disk_id)
 
     @property
@@ -119,7 +121,8 @@ class Node:
     def catching_up(self) -> bool:
         """Whether this storage node may still be behind the leader's log.
 
-        It is True until an append or a heartbeat from the leader has shown that the node's disk lacks no earlier log.
+        It is True until an append or a heartbeat from the leader has shown that the node has synced all log that
+        precedes that message.
         """
         if self._catch_up.active or self.acceptor.in_step is None:
             return True
@@ -144,7 +147,8 @@ class Node:
     def serves(self, epoch: Epoch) -> bool:
         """Return whether a request to read the log of `epoch` may still be served. Epoch 0 means any committed log.
 
-        Call this again after reading each piece, because the log may have been truncated in the meantime.
+        Call this again after reading each chunk of log from the disk, because the log may have been truncated in the
+        meantime.
         """
         return (not self.unfit or self.serving.salvages) and self.serving.serves(epoch)
 

@@ -35,7 +35,7 @@ class Pipeline:
         self._token = 0
 
     def add(self, record: Record) -> None:
-        """Queue a record. Raise SafetyViolated if it does not fit after the records before it."""
+        """Queue a journal record. Raise SafetyViolated if the protocol forbids it after the preceding records."""
         self.seen = apply(self.seen, record)
         self._queue.append(record)
         if isinstance(record, Logged):
@@ -82,9 +82,9 @@ class Pipeline:
         return self._syncing is None and not self._queue
 
     def advance(self, size: int) -> DurableState:
-        """Add `size` bytes of log that are durable already, and return the new state.
+        """Advance the end of the log by `size` bytes that the fast path has already synced. Return the node's state.
 
-        The pipeline must be idle.
+        No record may be queued, and no sync may be in progress.
         """
         self.held = self.seen = self.held.extended(size)
         return self.held
@@ -104,7 +104,7 @@ class Pipeline:
 
     @property
     def token(self) -> int:
-        """The number of the latest sync."""
+        """The sequence number of the most recently started journal sync."""
         return self._token
 
     def persisted(self, token: int) -> None:

@@ -37,7 +37,8 @@ class Roster:
 def plan_roster(facts: Facts, *, heard: int) -> Roster:
     """Decide which proxy pods keep serving, which stop accepting new clients, and which are deleted.
 
-    `heard` is the number of volume members that the operator can reach.
+    `heard` is the number of volume members that the operator can reach. With fewer than a write quorum, the operator
+    may itself be cut off, so it does not delete a proxy for being unresponsive.
     """
     present = sorted((pod for pod in facts.proxies if not pod.terminating), key=lambda pod: (pod.created, pod.name))
     deleted = {pod.name: (pod, why) for pod in present if (why := _find_end(facts, pod, heard))}
@@ -77,7 +78,11 @@ def find_changed_proxies(facts: Facts, pods: Sequence[Pod]) -> list[Pod]:
 
 
 def _find_end(facts: Facts, pod: Pod, heard: int) -> str:
-    """Return the reason to delete a proxy pod now; empty if it should stay."""
+    """Return the reason to delete a proxy pod now; empty if it should stay.
+
+    `heard` is the number of volume members that the operator can reach. A pod is deleted for being unresponsive only if
+    they form a write quorum.
+    """
     if reason := find_certain_loss(pod, {node.name for node in facts.nodes if not node.ready}, now=facts.now):
         return reason
     if pod.agent.suspect and pod.agent.silent_for > SILENT_S and heard >= facts.write_quorum:
