@@ -1,4 +1,4 @@
-"""The engine: storage nodes that keep the volume, and agents that run PostgreSQL on it."""
+"""The programs in a cluster's pods: storage nodes that keep the volume, and agents that run databases on it."""
 
 import sys
 

@@ -1,4 +1,4 @@
-"""The entry point of the supervisor process. It imports the supervisor with startup optimizations, and runs it."""
+"""The entry point of local mode's main process, the supervisor. It speeds up the imports, and runs the supervisor."""
 
 import sys
 

@@ -51,7 +51,10 @@ def open_engine(profile: EngineProfile, environment: Mapping[str, str]) -> SqlEn
 
 
 def open_upgrade(task: UpgraderTask, setup: InstanceSetup, environment: Mapping[str, str]) -> MajorUpgrade:
-    """Return the converter between the task's two versions. Raise BinariesMissing if one is absent."""
+    """Return the SQL engine's implementation of the major version upgrade that `task` describes.
+
+    Raise BinariesMissing if the old or the new version is not installed.
+    """
     profile = choose_engine(environment)
     of_source = {**environment, ENV_ENGINE_VERSION: task.source}
     for variable, override in ((ENV_PG_BIN, ENV_OLD_PG_BIN), (ENV_MYSQL_BIN, ENV_OLD_MYSQL_BIN)):

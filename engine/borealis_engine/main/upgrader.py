@@ -40,7 +40,7 @@ def make(configuration: InstanceConfiguration, members: Members, on_change: Call
 
 
 async def cut_over(upgrader: Upgrader, body: bytes) -> Reply:
-    """Handle the cut-over request, which lets the upgrader take over the volume."""
+    """Handle the operator's request to become the volume's leader and switch the volume to the new major version."""
     try:
         return Reply(status=202 if upgrader.want_cutover(CutoverRequest.from_json(body)) else 409)
     except (TypeError, ValueError) as error:

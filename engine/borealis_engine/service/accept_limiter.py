@@ -4,7 +4,7 @@ Invariants:
 - At most UNAUTHENTICATED connections have shown no certificate, PER_ADDRESS of them from one address.
 - None of them stays longer than the limiter's timeout, however slowly it sends.
 - A new connection is always accepted. At the limit, the address with the most unauthenticated ones loses its oldest.
-- No connection takes one of the process's last descriptors, which the store needs.
+- No connection takes one of the process's last file descriptors, which a storage node needs for its disk.
 """
 
 import asyncio
@@ -81,11 +81,10 @@ class AcceptLimiter:
         patience_s: float = HANDSHAKE_S,
         dropped: Callable[[Drop], None],
     ) -> None:
-        """Create a listener that passes each connection to `serve`, and allows it `patience_s` to authenticate.
+        """Create a listener that passes each connection to `serve`. Clients have `patience_s` seconds to authenticate.
 
-        `serve` takes ownership of each socket, and must call `forget` before closing it.
-
-        If `serve` raises, the limiter closes the socket.
+        `serve` takes ownership of each socket, and must call the limiter's `forget` before closing it. If `serve`
+        raises, the limiter closes the socket. `dropped` is called with the reason whenever a connection is dropped.
         """
         self._serve = serve
         self._patience_s = patience_s

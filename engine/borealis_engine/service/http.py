@@ -44,6 +44,9 @@ async def listening(
     """Serve an application until the block ends. Raise OSError if the address is taken.
 
     Without TLS, `probes` may list the routes that the kubelet probes. Most probe requests then bypass aiohttp.
+
+    A connection that has not authenticated is closed after `patience_s` seconds. `dropped` is called with the reason
+    whenever a connection is dropped.
     """
     server = _HttpServer(app, tls, patience_s=patience_s, dropped=dropped, probes=probes)
     await server.runner.setup()

@@ -52,7 +52,10 @@ class FakeBackup:
         self.set_age(name, age)
 
     async def image(self, number: int, *, age: float) -> None:
-        """Add a page image, its new blob and the log that follows it. `age` is in days."""
+        """Add page image `number`, the one blob that the previous image lacks, and the log up to the next image.
+
+        `age` is the image's age in days.
+        """
         await self.blob(number + 1, age=age)
         start = Lsn(number * SIZE)
         image = BackupImage(
@@ -71,7 +74,10 @@ class FakeBackup:
         await self.contents.put_log(span, render_log(start, bytes(SIZE), complete_at=time.time() - age * DAY_S))
 
     async def fill(self, *ages: float, ring: WrappedRing | None = None) -> Self:
-        """Populate the backup with its cluster description, and one page image for each of `ages`, in days."""
+        """Populate the backup with its cluster description, and one page image for each of `ages`, in days.
+
+        `ring` is the key ring of an encrypted backup.
+        """
         await self.begin(ring)
         await self.blob(0, age=ages[0])
         for number, age in enumerate(ages):

@@ -51,7 +51,7 @@ class Levels:
             self._series[subject, quantity].append(amount)
 
     def find_growing(self) -> list[str]:
-        """Return the names of the series that grow."""
+        """Return "subject: resource" for each measured resource whose usage keeps growing, which suggests a leak."""
         growing = []
         for (subject, quantity), series in self._series.items():
             _, early, _, late = _split(series)
@@ -60,7 +60,7 @@ class Levels:
         return growing
 
     def render(self) -> str:
-        """Return a line for each series, with its range in each quarter."""
+        """Return a line for each measured resource, with its minimum and maximum in each quarter of the samples."""
         return "\n".join(
             f"{subject}: {quantity} " + ", ".join(f"{min(part)}-{max(part)}" for part in _split(series))
             for (subject, quantity), series in self._series.items()

@@ -17,5 +17,5 @@ def cut_piece(blob: bytes, offset: int = 0, size: int = 8192) -> Piece:
 
 
 def find_private_files(data: Path) -> dict[str, Path]:
-    """Return the files of the private blobs in a storage node's data folder, by the blobs' names."""
+    """Return the files that hold instances' spilled pages in a storage node's data directory, by blob name."""
     return {blob.name: data / blob.file for blob in list_private_blobs(ReadOnlyDisk(data))}

@@ -27,7 +27,7 @@ def nodes_in(zone: str) -> tuple[str, ...]:
 
 
 def bootstrap(api: Api) -> None:
-    """Create the objects that are missing, and mark all nodes ready."""
+    """Create local mode's namespaces, Nodes and default StorageClass if they are missing, and mark all Nodes ready."""
     for name in NAMESPACES:
         _ensure(api, "v1", "Namespace", {"metadata": {"name": name}})
     for name in NODES:

@@ -18,7 +18,10 @@ from borealis_local.machinery.shape import Shape
 
 
 def merge(live: Any, config: Any, shape: Shape) -> Any:
-    """Return `live` with `config` merged in: dicts by key, keyed lists by item, everything else replaced."""
+    """Return `live` with `config` merged in: dicts by key, keyed lists by item, everything else replaced.
+
+    `shape` is the schema's merge strategy: which values are atomic, and which keys identify the items of a list.
+    """
     if isinstance(config, dict) and isinstance(live, dict) and not shape.atomic:
         merged = dict(live)
         for key, value in config.items():
@@ -67,6 +70,8 @@ def remove_paths(value: Any, paths: FieldSet, kept: FieldSet, shape: Shape, at: 
 
     A dict or list that becomes empty is removed too. If another field manager owns a path inside it, as listed in
     `kept`, it becomes null instead. Most schemas then reject the null, as in Kubernetes.
+
+    `shape` is the schema's merge strategy for `value`, and `at` is the path of `value` within the whole object.
     """
     if isinstance(value, dict) and not shape.atomic:
         left = {}

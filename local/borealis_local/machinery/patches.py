@@ -44,7 +44,7 @@ class _Pointer(JsonPointer):
         return doc, key
 
     def walk(self, doc: Any, part: Any) -> Any:
-        """Return the element of `doc` at a key or index that `to_last` returned."""
+        """Return the child of the JSON object or array `doc` that has the key or index `part`."""
         return doc[part]
 
 

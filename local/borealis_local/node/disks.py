@@ -40,7 +40,7 @@ class FileSystem(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Disk:
-    """A file system that a container mounts over the directory of a volume."""
+    """A file system that a container mounts over the directory of a pod's volume, to enforce the volume's size."""
 
     directory: str
     size: int  # bytes
@@ -66,10 +66,11 @@ def explain_unenforced(what: str) -> str:
 
 
 def prepare_disk(directory: Path, size: int) -> Disk | None:
-    """Create or enlarge the file system that limits a volume's size, and return it; None for a plain directory.
+    """Create or enlarge the file system that limits a pod's volume to `size` bytes, and return it.
 
-    No file system is created if `size` exceeds the host's free space, because the host's disk fills up first. Inside a
-    file system on a sparse file, that would appear as I/O errors instead of as a full disk.
+    Return None if the volume stays a plain directory without a limit. No file system is created if `size` exceeds the
+    host's free space, because the host's disk fills up first. Inside a file system on a sparse file, that would appear
+    as I/O errors instead of as a full disk.
 
     This function blocks, and raises OSError if an external program fails.
     """
@@ -126,7 +127,10 @@ def _draft(image: Path) -> Path:
 
 
 def _format(image: Path, size: int, *, xfs: bool = False) -> None:
-    """Make a file system as a CSI driver does: with a journal, and without blocks that are reserved for root."""
+    """Create an ext4 or XFS file system of `size` bytes in the sparse file `image`.
+
+    As with a CSI driver, it is journaled and has no blocks reserved for root.
+    """
     draft = _draft(image)
     draft.touch(mode=0o600)
     os.truncate(draft, size)

@@ -1,4 +1,7 @@
-"""One test region: a local mode with one DBCluster, which is changed only through its manifest."""
+"""One region of a test global database: a separate local mode installation with one DBCluster.
+
+Tests change the DBCluster only by applying its Kubernetes manifest.
+"""
 
 import base64
 import json
@@ -47,7 +50,7 @@ class Region:
         return self.local.client().keep_connection()
 
     def start(self, password: str) -> None:
-        """Start local mode without a cluster, and create the Secrets with the master password and a regional key."""
+        """Start local mode without a cluster, and create Secrets with the master password and a new encryption key."""
         self.local.borealis("local", "up", "--empty")
         for name, key, value in ((PASSWORD, "password", password.encode()), (KEY, "key", secrets.token_bytes(32))):
             data = {key: base64.b64encode(value).decode()}

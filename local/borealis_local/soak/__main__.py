@@ -124,7 +124,7 @@ def _stop(local: LocalCluster, report: Report, say: Timeline) -> None:
 
 
 def _check_rates(local: LocalCluster, report: Report) -> list[str]:
-    """Record the peak connection rates in the report, and return a finding for each flooded port."""
+    """Record the peak connection rates in the report. Return an error for each port whose rates exceed the limits."""
     rates = measure_rates(local.state)
     peak = find_peak(list(rates.values()))
     report.most_connections_per_s = max(report.most_connections_per_s, peak.connections)

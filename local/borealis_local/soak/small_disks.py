@@ -46,7 +46,7 @@ def check_ballast(url: str) -> list[str]:
 
 
 class BallastChanges(Changes):
-    """A session that updates random row ranges of the `ballast` table."""
+    """A session that updates random row ranges of `ballast`, a test table that is larger than an instance's disk."""
 
     def __init__(self, url: str, seed: int) -> None:
         super().__init__(url, seed, {"update": 1})

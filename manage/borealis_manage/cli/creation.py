@@ -96,7 +96,11 @@ def say_created(target: Target, cluster: str) -> None:
 def carry_out(
     client: ApiClient, plan: ClusterPlan, doing: str, seconds: float | None, *, aside: bool, readers: bool = False
 ) -> Object:
-    """Create the planned DBCluster, wait until it is ready, and return it. If `seconds` is None, do not wait."""
+    """Create the planned DBCluster, wait until it is ready, and return it. If `seconds` is None, do not wait.
+
+    `doing` is the first progress message. With `aside`, progress goes to stderr instead of stdout. With `readers`, wait
+    for the readers as well as the writer.
+    """
     if plan.left_out:
         output.note(f"not inherited: {', '.join(plan.left_out)}")
     made = creation.create_planned(client, plan)

@@ -149,6 +149,9 @@ def reach(
 
     Any tunnel error is added to a CommandError raised in the block. For clients in other processes, `complain` is
     called with the reason whenever a connection cannot be opened.
+
+    `endpoint` is the DNS name of a custom endpoint, an instance or the proxy. If it is empty, `reader` chooses between
+    the reader and the writer endpoint.
     """
     clusters.require_running(cluster)
     if not reader and not endpoint:

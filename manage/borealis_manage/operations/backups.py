@@ -104,6 +104,8 @@ def find_restored_spec(
     """Return the DBCluster spec that restores a backup to `point`.
 
     The spec identifies the backup by uid, because the store may have backups of several clusters with the same name.
+
+    `point` has the key `lsn` or `time`, or is empty for the latest state. `key` has the user's encryption options.
     """
     target = Point.parse(point.get("lsn") or point.get("time") or "latest")
 

@@ -28,9 +28,10 @@ NOT_INHERITED: Final = (
 
 
 def inherit(spec: Mapping[str, Any], *, engine: str = "") -> dict[str, Any]:
-    """Return the fields of a source's spec that a new cluster gets.
+    """Return the fields of a source cluster's spec that a clone or a restored cluster inherits.
 
-    `engine` is the engine of the restored data, which may come from an earlier cluster with the source's name.
+    `engine` is the SQL engine of the restored data. It can differ from the spec's, if the backup is of an earlier
+    cluster with the same name. Engine-specific fields are then left out.
     """
     foreign = engine and ENGINES.get(engine) is not ENGINES.get(spec.get("engine") or DEFAULT_ENGINE.name)
     dropped = (*FROM_THE_DATA, *REQUESTS, *NOT_INHERITED, *(OF_THE_ENGINE if foreign else ()))

@@ -195,7 +195,10 @@ def write_report(
     draw: Callable[[Overview], str],
     progress: Progress,
 ) -> list[str]:
-    """Write the report on a DBCluster to `file`, as tar with gzip. Return what could not be collected, and why."""
+    """Write a DBCluster's diagnostic archive to `file` as a gzipped tar. Return what could not be collected, and why.
+
+    `wanted` selects the log lines to include, and `draw` formats the cluster's status as text.
+    """
     with tarfile.open(fileobj=file, mode="w|gz") as archive:
         report = Report(client, cluster, archive, progress)
         report.add_status(draw)

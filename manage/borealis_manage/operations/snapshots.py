@@ -88,7 +88,11 @@ def begin_snapshot(
     last_replayed: bool = False,
     dry_run: bool = False,
 ) -> tuple[Object, bool]:
-    """Create a Snapshot. Return it, and whether it is new; an existing one of that name is returned unchanged."""
+    """Create a Snapshot. Return it, and whether it is new; an existing one of that name is returned unchanged.
+
+    `retain` selects the deletion policy Retain instead of Delete. With `last_replayed`, a cluster without a writer is
+    captured at the position where replay has stopped.
+    """
     clusters.require_running(cluster)
     owner = cluster["metadata"]["name"]
     spec: Object = {"clusterName": owner, "deletionPolicy": "Retain" if retain else "Delete"}

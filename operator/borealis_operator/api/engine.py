@@ -48,7 +48,10 @@ def is_later(version: str, other: str) -> bool:
 
 
 def require_reachable(asked: str, running: str, *, is_new: bool) -> None:
-    """Raise ConfigInvalid unless the spec's major version (`asked`) is unset, the `running` one, or a later one."""
+    """Raise ConfigInvalid unless the spec's major version (`asked`) is unset, the `running` one, or a later one.
+
+    `is_new` means that the cluster has never had a writer. It only changes the error message.
+    """
     if not asked or not running or asked == running or is_later(asked, running):
         return
     if is_new:

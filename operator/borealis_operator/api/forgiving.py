@@ -21,9 +21,10 @@ Faults = tuple[ConfigInvalid, ...]
 
 
 def parse_running(raw: Raw, catalogue: Catalogue) -> tuple[Cluster, Faults]:
-    """Parse a DBCluster that has had a writer, and return it with its validation errors.
+    """Parse a DBCluster that has had a writer, treating invalid fields as unset. Return it and the validation errors.
 
-    `spec.image` is empty if the installation has no engine image any more for the version that the cluster runs.
+    The result's `spec.image` is empty if the operator's `catalogue` no longer has an engine image for the version that
+    the cluster runs.
     """
     running = str(section(raw, "status").get("engineVersion", ""))
     lost = list[ConfigInvalid]()

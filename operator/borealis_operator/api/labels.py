@@ -32,7 +32,10 @@ SELECTING: Final = FIELD_MANAGER
 
 
 def missing_labels(live: Mapping[str, Any], cluster: str) -> dict[str, str]:
-    """Return the labels that an object of the cluster lacks; `borealis.dev/role` is never among them."""
+    """Return the operator's labels that are missing or wrong on the Kubernetes object `live`.
+
+    The label `borealis.dev/role` is not checked.
+    """
     there = live["metadata"].get("labels") or {}
     return {key: value for key, value in _labels(live, cluster) if there.get(key) != value}
 

@@ -87,9 +87,10 @@ class AgentLinks:
     async def listen(
         self, key: ClusterKey, credentials: Credentials, addresses: Mapping[str, PodAddress], *, max_lag_s: float = 0.0
     ) -> None:
-        """Stream the statuses of a cluster's pods in `addresses`, keyed by pod uid, and disconnect from its others.
+        """Stream the statuses of the pods in `addresses`, keyed by uid, and disconnect from the cluster's other pods.
 
-        Wait briefly for the first status of each newly connected pod.
+        Wait briefly for the first status of each newly connected pod. A reconciliation is triggered when a reader's lag
+        rises above `max_lag_s` seconds, unless that is 0.
         """
         self._clock.start()
         if key not in self._clusters:
@@ -155,7 +156,11 @@ class AgentLinks:
         await self._command("PUT", uid, CLAIM, claim.to_json(), COMMAND_S)
 
     async def promote(self, uid: str, *, succeeds: int = 0, predecessor: str = "") -> None:
-        """Ask an instance to become the writer; the options are those of `PromotionRequest`."""
+        """Ask an instance to become the writer.
+
+        In a switchover, `succeeds` is the epoch of the writer that is about to resign, and `predecessor` is that
+        writer's address. The defaults mean that the previous writer is lost.
+        """
         request = PromotionRequest(succeeds=succeeds, predecessor=predecessor)
         await self._command("POST", uid, PROMOTE, request.to_json(), COMMAND_S)
 
@@ -176,7 +181,10 @@ class AgentLinks:
         await self._command("PUT", uid, serverless.PAUSE, order.to_json(), COMMAND_S)
 
     async def finish_backup(self, uid: str) -> None:
-        """Ask a materializer to end the log and complete the final backup. The result appears in its status."""
+        """Ask a materializer to close the volume's log to further writes, and to back it up to its end.
+
+        The result appears in the materializer's status.
+        """
         await self._command("POST", uid, FINISH, "{}", COMMAND_S)
 
     async def backtrack(self, uid: str, request: BacktrackRequest) -> None:
@@ -188,7 +196,10 @@ class AgentLinks:
         await self._command("POST", uid, RESYNC, request.to_json(), COMMAND_S)
 
     async def change_version(self, uid: str, request: DepartureRequest | CutoverRequest) -> None:
-        """Ask the writer to stop for an upgrade, or an upgrader to cut over. The result appears in its status."""
+        """Ask the pod `uid` for its step of a major version upgrade. The result appears in the pod's status.
+
+        A DepartureRequest stops the writer. A CutoverRequest makes the upgrader switch the volume to the new version.
+        """
         path = DEPART if isinstance(request, DepartureRequest) else CUTOVER
         await self._command("POST", uid, path, request.to_json(), COMMAND_S)
 

@@ -16,7 +16,10 @@ from borealis_operator.plan.storage.key_ring import find_key_faults
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Assessment:
-    """The assessments of storage, instances and client access for one pass. Each builds on the previous one."""
+    """The conclusions that one reconcile pass draws about a cluster's storage, instances and client access.
+
+    They are derived from the observed `facts` in that order, and each may use the previous one.
+    """
 
     facts: Facts
     storage: StorageAssessment

@@ -65,7 +65,10 @@ class StorageClass:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Agent:
-    """The latest status and reachability of the process in a pod. Durations count only while the operator runs."""
+    """The latest status and reachability of the process in a pod.
+
+    The durations `silent_for` and `role_for` exclude any time during which the operator itself was not running.
+    """
 
     status: InstanceStatus | StorageStatus | None = None
     proxy: ProxyStatus | None = None  # in place of `status`, for a pod of the proxy
@@ -77,7 +80,10 @@ class Agent:
 
     @property
     def unheard(self) -> bool:
-        """Whether the operator has had neither a status nor a failed probe from the pod yet. It may be the writer."""
+        """Whether the operator has had neither a status nor a failed probe from the pod yet.
+
+        Such a pod's role is unknown, so it could be the writer.
+        """
         return self.last is None and not self.suspect
 
     @property

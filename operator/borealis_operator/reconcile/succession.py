@@ -2,7 +2,7 @@
 
 kube-proxy delays an endpoint change by a second if it closely follows another. So the writer endpoint is not emptied
 first: the reconcile pass waits for the new writer, and changes the endpoint once. Invariant: the old writer refuses
-connections for at least as long as the pass waits.
+connections for at least as long as the pass waits, so the outdated endpoint leads no client to a read-only server.
 """
 
 from collections.abc import Awaitable, Callable, Sequence

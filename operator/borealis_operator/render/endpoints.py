@@ -37,7 +37,7 @@ ENDPOINT_KINDS: Final = ("EndpointSlice", "Service")
 
 
 def render_service(cluster: Cluster, name: str, asked: Service) -> Object:
-    """Return the Service of one endpoint."""
+    """Return the Service of one endpoint, with the type, annotations and options that the user set in `asked`."""
     annotations = dict(asked.annotations)
     options = dict[str, Any]()
     if annotations.get(AWS_SCHEME) == "internal":  # the controller that is built into EKS ignores the scheme

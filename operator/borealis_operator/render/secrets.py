@@ -125,7 +125,8 @@ def render_database(
 ) -> DatabaseSpec:
     """Return the roles, databases and extensions that the writer must set up, with a hash that identifies them.
 
-    `more` are the extensions that Database objects declare.
+    `declared` comes from the Database and DatabaseRole objects, and `more` are the extensions that the Database objects
+    list. `inherited` means that another region has set the master password, so `password` is only compared with it.
     """
     spec = cluster.spec
     extensions = render_extensions(cluster, more)
@@ -153,7 +154,10 @@ def render_database(
 
 
 def render_extensions(cluster: Cluster, more: Extensions | None = None) -> Extensions:
-    """Return the extensions to create, by database name. An entry without a database means the initial database."""
+    """Return the extensions to create, by database name. An entry without a database means the initial database.
+
+    They are those of the cluster's spec, and `more`, the extensions that Database objects list.
+    """
     found = dict[str, set[str]]()
     for database, names in (*cluster.spec.extensions.items(), *(more or {}).items()):
         database_name = database or cluster.spec.database_name or cluster.spec.engine.default_database

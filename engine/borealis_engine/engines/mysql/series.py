@@ -10,7 +10,10 @@ from typing import Final
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MysqlSeries:
-    """The options and components that one release series needs in addition to those in `settings`."""
+    """The server options, components and removed features that are specific to one MySQL release series.
+
+    The options that all series share are in the module `settings`.
+    """
 
     options: Mapping[str, str]  # of every mysqld; users cannot change them
     components: tuple[str, ...] = ()  # that a new database loads

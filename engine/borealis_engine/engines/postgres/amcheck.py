@@ -116,9 +116,10 @@ async def _check_database(connection: Session, database: str, tell: Callable[[st
 
 
 async def _check_index(connection: Session, function: str, oid: int, subject: str, *, is_computed: bool) -> None:
-    """Verify a B-tree index with amcheck, including that it has an entry for every row of its table.
+    """Verify a B-tree index with amcheck's `function`, including that it has an entry for every row of its table.
 
-    If an expression of the index raises an error, verify only the index's structure.
+    `subject` names the index in messages. `is_computed` means that it is an expression index or a partial index. If
+    such an index's expression or predicate raises an error, verify only the index's structure.
     """
     try:
         await _fetch(connection, f"select {function}({oid}, true)")

@@ -57,6 +57,9 @@ class PostgresWriter:
         """Assemble the writer from a server that is being promoted and its connected log writer.
 
         `given_up` is set when the server log shows that a backend has stopped waiting for its commit to become durable.
+
+        `rules` is the state shared with Borealis's LD_PRELOAD library. `slots` persists logical replication slots, and
+        `provisioner` creates the roles and databases that the operator specifies.
         """
         self.provisioner = provisioner
         self._sql_address = sql_address
@@ -73,14 +76,15 @@ class PostgresWriter:
 
     @property
     def pin(self) -> Pin | None:
-        """Return the oldest WAL that a logical slot needs."""
+        """Return the retention pin at the oldest LSN that a logical replication slot needs, if any."""
         pins = (self._slots.pin, self._slots.unstored) if self._slots else ()
         return min(filter(None, pins), key=lambda pin: pin.lsn, default=None)
 
     def stream_log(self, *, lease: float, preloaded: bool) -> None:
-        """Start streaming WAL to the volume, and start the `Guard` that checks synchronous replication.
+        """Start streaming WAL to the volume, and start the task that checks that commits still wait for the volume.
 
-        With the preloaded library, a backend keeps waiting for the volume even if PostgreSQL logs a cancelled wait.
+        `lease` is the storage nodes' lease period in seconds. `preloaded` means that the server has loaded Borealis's
+        LD_PRELOAD library, which keeps a backend waiting for the volume even if PostgreSQL logs a cancelled wait.
         """
         leadership = self._leadership
         log_writer = self._log_writer
@@ -121,7 +125,10 @@ class PostgresWriter:
         )
 
     async def keep_checkpoints(self, members: Members, newest: Callable[[], HeldImage | None]) -> None:
-        """Make the checkpoints at which page images can begin."""
+        """Run checkpoints until cancelled, because replay from a page image has to begin at a checkpoint.
+
+        `newest` returns the volume's newest page image, if one is known.
+        """
         leadership = self._leadership
         await CheckpointKeeper(
             self._sql_address,
@@ -142,7 +149,11 @@ class PostgresWriter:
             await await_transactions(self._sql_address, seconds)
 
     def close_idle_sessions(self, peer: str, is_young: Callable[[int], bool]) -> AsyncGenerator[int, None]:
-        """Signal idle backends from `peer` to close, yielding how many sessions remain on each iteration."""
+        """Signal idle backends to close their sessions, yielding how many sessions remain on each iteration.
+
+        Only sessions from the IP address `peer` are affected, or all if it is empty. `is_young` returns whether the
+        session from a given client port is too new to be closed.
+        """
         return wake_idle_sessions(self._sql_address, peer, is_young)
 
     async def list_host_patterns(self) -> Sequence[str]:
@@ -165,7 +176,7 @@ class PostgresWriter:
             await drain_slots(self._sql_address, self._file, self._slots, self._leadership, seconds)
 
     async def pad_segment(self, size: int) -> None:
-        """Switch to the next WAL segment."""
+        """Fill the rest of the WAL segment by calling pg_switch_wal(). `size`, the bytes left in it, is not needed."""
         with sql_errors():
             async with session(self._sql_address) as connection:
                 await connection.execute("select pg_switch_wal()")
@@ -187,8 +198,9 @@ class PostgresWriter:
 async def commit_epoch(sql_address: SqlAddress, epoch: Epoch, rules: WriterRules | None) -> None:
     """Make the new writer's first commit, a logical message with its epoch.
 
-    Then finish verifying that the preloaded library reads PostgreSQL's memory at the right offsets. Both steps use one
-    session, because users may have left only one connection free.
+    Then, if `rules` (the state shared with Borealis's LD_PRELOAD library) is given, finish verifying that the library
+    reads PostgreSQL's memory at the right offsets. Both steps use one session, because users may have left only one
+    connection free.
     """
     async with session(sql_address) as connection:
         await with_transaction_id(connection, lambda: connection.execute(_MESSAGE, (f"epoch {epoch}",)))

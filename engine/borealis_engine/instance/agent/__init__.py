@@ -1,5 +1,6 @@
 """The agent, which runs a database instance of any SQL engine: it attaches, replays the log, and takes over as writer.
 
-`supervisor` restarts a role whenever it fails. The roles are `instance` and `imaging.materializer`. Each has an
-`attachment`, which starts a new `replica` for each restart. The engine is an argument: see `sql_engine`.
+The agent runs either a reader or writer (module `instance`) or a materializer (`imaging.materializer`), and
+`supervisor` restarts that code whenever it fails. At each restart, `attachment` creates a new data directory and server
+(`replica`). Engine-specific code is called through the interfaces in `sql_engine`.
 """

@@ -35,9 +35,9 @@ class ImageCounters:
 
 
 class Counters:
-    """Counters of one process.
+    """The counters from which one agent process reports its metrics.
 
-    They are never reset and outlive each replica, except where a comment says otherwise.
+    They are not reset when the agent restarts its database server, except where a field's comment says otherwise.
     """
 
     def __init__(self) -> None:

@@ -52,7 +52,10 @@ class Keepers:
         )
 
     def start(self, writer: Writer, optional: OptionalTasks) -> None:
-        """Start the tasks. A failure of the retention, RPO or checkpoint task ends the leadership."""
+        """Start the writer's background tasks. `optional` can delay the nonessential ones, such as statistics.
+
+        The leadership ends if the task for log retention, for the recovery point objective or for checkpoints fails.
+        """
         leadership = self._leadership
         members = self._members
         self._attachment.counters.note_new_writer(leadership.epoch, is_resume=self._attachment.state.paused)
@@ -86,7 +89,7 @@ class Keepers:
         return self._retention.newest.redo if self._retention.newest else 0
 
     def describe(self, status: InstanceStatus) -> InstanceStatus:
-        """Return `status` with the fields that these tasks maintain."""
+        """Return `status` with the newest page image's LSN, what retains old log, and any restrictions on writes."""
         status = replace(status, image_lsn=self.image_lsn, retained=self._retention.plan.held_by)
         return replace(
             status, full=self._full, held=self._recovery_point.held, throttled=self._back_pressure.is_throttled
@@ -107,7 +110,10 @@ class Keepers:
         return choose_image_space(self._members.config, max(0, end - newest.end))
 
     async def _spare_pages(self) -> None:
-        """Keep the server informed of whether the storage nodes are too full for spilled pages, until cancelled."""
+        """Publish in the server's throttling state whether the storage nodes are too full to accept spilled pages.
+
+        This is repeated until cancelled.
+        """
         while self._pressure is not None and (faults := self._replica.faults) is not None:
             if faults.evicts and (horizon := self._leadership.horizon) is not None:
                 left = horizon - self._leadership.durable

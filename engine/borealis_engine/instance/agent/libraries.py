@@ -17,9 +17,10 @@ log = logging.getLogger(__name__)
 
 
 class Libraries:
-    """Creates the shared memory tables of the preloaded libraries, and checks that the server has loaded them.
+    """Creates the memory that the agent shares with the server's LD_PRELOAD libraries, and checks that they loaded.
 
-    The dynamic linker skips a library that it cannot preload, so only a mark in the lease table proves that it loaded.
+    The dynamic linker skips a library that it cannot preload. So the only proof of loading is a flag that the library
+    sets in the shared memory that holds the writer's lease.
     """
 
     def __init__(self, engine: SqlEngine, folder: Path) -> None:
@@ -31,7 +32,10 @@ class Libraries:
         self.closing: SharedClosing | None = None  # likewise
 
     def create_tables(self) -> Mapping[str, str]:
-        """Create the shared tables for a new server, and return the environment variables that name them."""
+        """Create a new server's shared memory files for the writer's lease, for throttling and for closing sessions.
+
+        Return the environment variables with which the server finds them.
+        """
         if not is_available():
             return {}
         self._lease = SharedLease(self._folder, is_starting=True)

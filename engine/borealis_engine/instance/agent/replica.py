@@ -40,7 +40,7 @@ def _log_text(text: str) -> None:
 
 
 async def _keep_waiting(reason: str) -> None:
-    """The default `WhileClosed` callback: do nothing, and wait for the server to accept connections by itself."""
+    """Do nothing. This is the default callback for a starting server that still refuses connections for `reason`."""
 
 
 class Replica:
@@ -78,7 +78,10 @@ class Replica:
 
     @property
     def cache(self) -> PageCache | None:
-        """Return the cache of the directory. It is None until `lay_out`, and without the preloaded library."""
+        """Return the data directory's disk cache, or None before `lay_out` has created the directory.
+
+        It is also None without Borealis's LD_PRELOAD library, which is needed to fetch pages on demand.
+        """
         return self.directory.cache if self.directory else None
 
     @property
@@ -116,7 +119,10 @@ class Replica:
         return directory
 
     async def note_changes(self) -> Mapping[str, str]:
-        """Set up write tracking, after `lay_out`. Return the environment variables that the server needs for it."""
+        """Start tracking the server's writes to the data directory, which `lay_out` must have created.
+
+        Return the environment variables that the server needs to report its writes.
+        """
         assert self.directory is not None
         scratch = self.setup.fresh("changes")
         self._stack.push_async_callback(asyncio.to_thread, shutil.rmtree, scratch, ignore_errors=True)
@@ -134,7 +140,11 @@ class Replica:
         environment: Mapping[str, str] | None = None,
         while_closed: WhileClosed = _keep_waiting,
     ) -> None:
-        """Create the data directory if necessary, and start the server. See `Server.start` for arguments and errors."""
+        """Create the data directory if necessary, start the server, and wait until it accepts connections.
+
+        `on_text` receives the lines of the server's log. `while_closed` is called repeatedly, with the reason, while
+        the server replays the log but refuses connections. Errors are those of `Server.start`.
+        """
         directory = self.directory or await self.lay_out()
         program = self.engine.program
         serving = directory.serve_pages(program, self.setup.account, halt=self.server.stop, is_writer=self._is_writer)

@@ -26,7 +26,10 @@ class FileTimes(NamedTuple):
 
     @property
     def has_time(self) -> bool:
-        """Return whether this file's timestamp is a reliable sign of writes: it changes with each, and only then."""
+        """Return whether the file's timestamp can be used to detect writes by the server.
+
+        It cannot for a file that the disk cache manages, because fetching or evicting a page changes the timestamp too.
+        """
         return self.changed_ns != NO_TIME
 
     @classmethod
@@ -44,7 +47,10 @@ class ImageFiles:
 
 
 def take_created(lazy: LazyFiles | DeferredFiles) -> dict[str, FileTimes]:
-    """Return the files that were created on first access since the last call, with their sizes in the page image."""
+    """Return the files that were created from the page image since the last call, with their sizes in that image.
+
+    `lazy` creates each such file in the data directory only when it is first needed.
+    """
     return {path: FileTimes(inode, size, NO_TIME) for path, (inode, size) in lazy.take_created().items()}
 
 
@@ -55,6 +61,8 @@ def find_files(
 
     For a folder in `limited`, only the entries given there are examined. Raise CaptureFailed for a symbolic link,
     because part of the database would lie elsewhere.
+
+    `lazy` identifies the files whose pages are fetched on demand. These are listed without a timestamp.
     """
     directories = list[str]()
     files = dict[str, FileTimes]()

@@ -1,4 +1,8 @@
-"""The rules for when a page image is due: before replay from the last one takes too long, if worth the cost. Pure."""
+"""Decides when a new page image is due. This module does no I/O.
+
+An image is due before replaying the log since the last image would take too long, provided that the time saved
+justifies the cost of writing the image.
+"""
 
 from dataclasses import dataclass
 from typing import Final
@@ -46,7 +50,10 @@ class ImageDebt:
 
 
 def has_many_epochs(history: History, redo: Lsn) -> bool:
-    """Return whether so many epochs began after `redo` that a page image is due. Each epoch slows replay."""
+    """Return whether a new page image is due because many epochs, each of which slows replay, began after `redo`.
+
+    `redo` is the LSN at which replay from the last page image starts.
+    """
     return sum(entry.start > redo for entry in history[2:]) >= EPOCHS  # the first two are the creation's
 
 

@@ -22,7 +22,10 @@ SERVICE: Final = "rds-db"
 
 
 def identify_access_key(token: str, role: str, policy: LoginPolicy, *, now: float) -> Identity:
-    """Return the access key that has signed a token. Raise LoginRefused unless that is for this cluster and role."""
+    """Return the identity of the access key that has signed an RDS authentication token.
+
+    Raise LoginRefused unless the token is valid at the time `now` for this cluster and the SQL role `role`.
+    """
     try:
         url = urlsplit(f"https://{token}")
         query = dict(parse_qsl(url.query, strict_parsing=True, max_num_fields=16))

@@ -11,7 +11,10 @@ LONGEST: Final = 256 << 10  # bytes of an answer
 
 
 class ServerSilent(Exception):
-    """A server gave no usable answer. The message goes into a condition, so it quotes nothing of the answer."""
+    """An OIDC issuer or AWS STS gave no usable response.
+
+    The message is shown in a Kubernetes status condition, so it quotes nothing from the response.
+    """
 
 
 async def request(

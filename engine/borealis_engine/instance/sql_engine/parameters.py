@@ -10,10 +10,10 @@ LIKENESS: Final = 0.75  # similarity (difflib, 0 to 1) from which another name i
 
 
 def part(parameters: Mapping[str, str], attempt: Callable[[Mapping[str, str]], str]) -> dict[str, str]:
-    """Return the parameters to leave out so that `attempt` succeeds with the others, each with its error message.
+    """Find the invalid server parameters among `parameters`, and return the error message for each.
 
-    The search bisects, so a single bad parameter among many costs few attempts. Of conflicting parameters, the first
-    is kept.
+    `attempt` tests a set of parameters, and returns an error message, or "" on success. The search bisects, so a single
+    bad parameter among many costs few attempts. Of conflicting parameters, the first is kept.
     """
     good = dict[str, str]()
     bad = dict[str, str]()
@@ -48,7 +48,7 @@ def suggest_name(name: str, offered: Iterable[str]) -> str:
 
 
 def find_text_problem(value: str) -> str:
-    """Return why a value cannot be given to any server, or an empty string."""
+    """Return an error message if a parameter value contains a zero byte or invalid UTF-8, or else an empty string."""
     if "\0" in value:
         return "its value holds a zero byte"
     return "its value is not valid UTF-8 text" if any("\ud800" <= each <= "\udfff" for each in value) else ""

@@ -1,8 +1,8 @@
-"""The protocol of the steps by which a replica becomes writable.
+"""The interface for the steps by which a replica becomes writable.
 
 `agent.takeover` calls them in this order: `replay_to`, `connect_writer`, `end_recovery`, and then `Writer.stream_log`
 and `Writer.prove_writable`. It cancels a step when the leadership ends. Point-in-time recovery calls only
-`end_recovery`, and its server never has a volume.
+`end_recovery`, and its server never sends log to a volume.
 """
 
 from typing import Protocol
@@ -14,7 +14,10 @@ from borealis_engine.volume.client.log.leadership import Leadership
 
 
 class Promotion(Protocol):
-    """The promotion of one server. `end` is the end of the log that the election has fixed for `epoch`."""
+    """The steps by which one replica becomes the writer.
+
+    In their arguments, `epoch` is the new writer's epoch, and `end` is the LSN at which the earlier epochs' log ends.
+    """
 
     @property
     def begun(self) -> bool:
@@ -27,12 +30,13 @@ class Promotion(Protocol):
         """
 
     async def stay_replica(self) -> None:
-        """Undo `replay_to` after a lost election."""
+        """Abandon the promotion after a lost election: queries that conflict with replay may delay it again."""
 
     async def connect_writer(self, leadership: Leadership, epoch: Epoch, end: Lsn, latency: Latency) -> Writer:
         """Make every commit wait for the volume's acknowledgement. This is called before the server accepts writes.
 
-        The log from `end` on will go to `leadership`; `latency` measures it. Raise PromotionFailed if that fails.
+        The server's log from the LSN `end` on will be appended to the volume through `leadership`. `latency` records
+        how long each append takes to become durable. Raise PromotionFailed on failure.
         """
 
     async def end_recovery(self, epoch: Epoch, end: Lsn) -> None:

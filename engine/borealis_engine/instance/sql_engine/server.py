@@ -1,4 +1,4 @@
-"""The protocol of one server on one data directory.
+"""The interface through which the agent controls one database server on one data directory.
 
 A server is started once (`complete_directory`, `start`), as a read-only replica of the volume. Then:
 
@@ -6,7 +6,8 @@ A server is started once (`complete_directory`, `start`), as a read-only replica
     a new writer                    the steps of `Promotion` and `Writer`, stop
     point-in-time recovery          observe_replay, Promotion.end_recovery, check_integrity, shut_down
 
-Invariant: it accepts no write before its promotion has begun, and never recovers its files in place.
+Invariant: the server accepts no write before its promotion has begun, and never runs crash recovery on files that a
+failed server has left.
 """
 
 import asyncio
@@ -60,7 +61,10 @@ class Server(Protocol):
 
     @property
     def certificate(self) -> str:
-        """The `TlsFiles.digest` of the server certificate; empty without TLS. A background task installs renewals."""
+        """The hash of the TLS certificate files that the server uses (`TlsFiles.digest`); empty without TLS.
+
+        It changes when a background task installs a renewed certificate.
+        """
 
     @property
     def promotion(self) -> Promotion:
@@ -68,11 +72,14 @@ class Server(Protocol):
 
     @property
     def working_space(self) -> int:
-        """The disk space in bytes that this server now needs besides its pages; see `SqlEngine.working_space`."""
+        """The disk space in bytes that this server now needs for its log and caches, in addition to its pages."""
 
     @property
     def stale_plan(self) -> asyncio.Event:
-        """Set when a prepared statement fails because its result type has changed. The agent clears it."""
+        """An event that is set when a client's prepared statement fails because its result type has changed.
+
+        The agent clears the event and reports the failure, so that the proxy discards its prepared statements.
+        """
 
     @property
     def replay_failure(self) -> str:
@@ -86,13 +93,13 @@ class Server(Protocol):
         """The log that external replication consumers still need, as far as this server knows; None if unknown."""
 
     def read_limits(self) -> ReplayLimits:
-        """Return the state of settings, such as max_connections, that must be at least as high as on the writer.
+        """Return the current and required values of the parameters that must be at least as high as on the writer.
 
-        This is cheap, and may be called after the server has exited.
+        An example is max_connections. This call is cheap, and may be made after the server has exited.
         """
 
     def complete_directory(self) -> None:
-        """Add to the extracted image all that a replica needs on this machine, such as its configuration. This blocks.
+        """Add the files that a replica needs, such as its configuration, to the extracted page image. This blocks.
 
         Remove files that a killed server has left in the run directory. Raise OSError if a write fails.
         """
@@ -104,7 +111,8 @@ class Server(Protocol):
 
         `on_text` receives whole lines of the server's log, with passwords masked, on another thread. Raise StartFailed
         if the server exits or makes no progress. Raise AttachFailed if the volume no longer has the log to replay, or
-        if replay needs a higher setting, such as max_connections. Errors of `while_closed` propagate.
+        if replay needs a higher setting, such as max_connections. `while_closed` is called repeatedly, with the reason,
+        while the server replays the log but refuses connections. Its errors propagate.
         """
 
     async def stop(self, grace: float = ...) -> None:
@@ -142,22 +150,28 @@ class Server(Protocol):
         """Yield the current replay progress on each iteration. Reconnect if a recovery conflict ends the session."""
 
     def background_tasks(self, members: Members) -> Sequence[Coroutine[Any, Any, None]]:
-        """Return the engine's background tasks for a server with clients. They are cancelled after it has stopped."""
+        """Return the SQL engine's background tasks for a reader or writer. They are cancelled after it stops."""
 
     def quiesced(self) -> AbstractAsyncContextManager[StillPoint | None]:
         """Pause replay, so that no file changes during the block.
 
-        The files plus the log from `redo` onward make a consistent database. The block receives None if there is no
-        such point yet. Replay resumes afterwards, even after an exception.
+        The block receives a `StillPoint`: the data files plus the log from its `redo` LSN onward make a consistent
+        database. The block receives None if there is no such point yet. Replay resumes afterwards, even after an
+        exception.
         """
 
     # --- after point-in-time recovery -------------------------------------------------------------------------
 
     async def check_integrity(self, tell: Callable[[str], None]) -> None:
-        """Check all tables and indexes after `Promotion.end_recovery`. Raise CommandFailed with the first finding."""
+        """Check all tables and indexes for corruption. Raise CommandFailed for the first problem found.
+
+        The server must have left recovery (`Promotion.end_recovery`). `tell` receives progress messages.
+        """
 
     async def shut_down(self, *, is_current: bool = False) -> Lsn:
         """Shut the server down cleanly. Return the lowest LSN at which a new log for its data files may begin.
 
-        `is_current` means that the server is the writer: its sessions are terminated, and the database is not rewound.
+        `is_current` means that the server has the cluster's latest data, as the writer does. Its sessions are
+        terminated. Otherwise it has recovered to an earlier point, and is first prepared to begin a new history there:
+        PostgreSQL, for example, disables its subscriptions.
         """

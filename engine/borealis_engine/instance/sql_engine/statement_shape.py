@@ -32,7 +32,10 @@ class Lexeme(Enum):
 
 
 def decode_statement(statement: bytes) -> str:
-    """Decode a statement for a lexer. Invalid UTF-8 bytes stay distinct, so different dollar-quote tags never match."""
+    """Decode the start of an SQL statement for a lexer, mapping each invalid UTF-8 byte to a distinct character.
+
+    With a single replacement character, two different dollar-quote tags could appear to be equal.
+    """
     return statement[:READ].decode(errors="surrogateescape")
 
 

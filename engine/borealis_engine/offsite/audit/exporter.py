@@ -2,10 +2,10 @@
 
 Invariants:
 - The database never waits for the store.
-- The `AgentRun` is stored before its first record, and is marked `closed` only after its last. A reader of the log can
-  thus detect a killed process, whose last records may be lost.
-- A temporary clone is a guest in its source's folder. It encrypts with the source's data key, stores no key ring, and
-  deletes nothing. So the source's retention and key rotations cover its records.
+- The object that describes an agent process (`AgentRun`) is stored before the process's first record, and is marked
+  `closed` only after its last. A reader of the log can thus detect a killed process, whose last records may be lost.
+- A temporary clone writes its records into its source cluster's folder. It encrypts with the source's data key, stores
+  no key ring, and deletes nothing. So the source's retention and key rotations cover its records.
 """
 
 import asyncio

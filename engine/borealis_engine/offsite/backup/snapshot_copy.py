@@ -29,6 +29,9 @@ async def copy_snapshot(
 
     The marker that protects the Snapshot from expiry is written first, so that concurrent expiry does not delete the
     partial copy.
+
+    That marker records `pin`, the name of the Snapshot's retention pin, and `version`, the version of a volume
+    configuration that contains the pin.
     """
     manifest = await asyncio.to_thread(parse_manifest, await read_blob(name))
     point = manifest.point

@@ -4,8 +4,8 @@
 
 Invariants:
 - The volume's log is a prefix of the primary's. Nothing is appended to a log that has diverged.
-- The relay leads whenever no writer may, even while the primary is unreachable. So the end of the log stays fixed,
-  storage nodes are repaired, and old log is dropped.
+- The relay is the volume's leader whenever this region is not allowed to have a writer, even while the primary is
+  unreachable. So the end of the log stays fixed, storage nodes are repaired, and old log is dropped.
 """
 
 import asyncio
@@ -132,11 +132,11 @@ class Relay:
             await self.leader.resign()
 
     def _find_source(self) -> tuple[str, PeerRegion | None, int]:
-        """Return the primary region's name, its connection settings, and the start of any switchover between regions.
+        """Return (name of the primary region, its connection settings, switchover generation).
 
-        The start is a generation of the volume's configuration, or 0 if no switchover is in progress. From that
-        generation on, no instance can be elected writer. So once the gateway has been elected leader under that
-        generation, it knows the final end of the log.
+        The last is the generation of the volume's configuration in which a switchover between regions began, or 0 if
+        none is in progress. From that generation on, no instance can be elected writer. So once the gateway has been
+        elected leader under that generation, it knows the final end of the log.
         """
         config = self._own.config
         first = config.handover.generation if config.handover else 0

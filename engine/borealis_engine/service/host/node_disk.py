@@ -105,7 +105,10 @@ class NodeDisk:
         self._measuring = threading.Lock()
 
     def find_share(self, size: int, free: int) -> Share:
-        """Return the disk share based on the last measurement, and start a new measurement if one is due."""
+        """Return how much of its Kubernetes node's disk this instance may use, based on the last measured usage.
+
+        `size` and `free` are the disk's total and free bytes. A new measurement starts in the background if one is due.
+        """
         free_then, used = self._measured or (free, 0)
         share = decide_share(size=size, free=free_then, used=used, allowed=self._allowed, size_limit=self.size_limit)
         if abs(free - free_then) > share.size // 32:

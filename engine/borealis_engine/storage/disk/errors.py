@@ -75,7 +75,7 @@ class LogUnknown(StoreError):
 
 
 class ImageUnknown(StoreError):
-    """This node does not hold the requested image, or the bytes received for it have another digest."""
+    """This node does not hold the requested page image, or the bytes received do not match the image's digest."""
 
 
 class BlobUnknown(StoreError):

@@ -60,7 +60,10 @@ Part: TypeAlias = tuple[int, int, Buffer]  # kind, LSN and payload of one frame
 
 
 def render_batch(nonce: bytes, batch: int, parts: Sequence[Part]) -> list[Buffer]:
-    """Return the frames of one batch as buffers. Log bytes are not copied."""
+    """Serialize `parts` as the frames of one journal write, whose sequence number is `batch`, without copying log data.
+
+    `nonce` is the journal file's random marker, with which each frame begins.
+    """
     buffers: list[Buffer] = []
     for number, (kind, lsn, payload) in enumerate(parts, 1):
         last = number == len(parts)
@@ -75,7 +78,7 @@ def render_state(nonce: bytes, batch: int, state: DurableState) -> list[Buffer]:
 
 
 def dump_state(state: DurableState) -> str:
-    """Return a state as a line of JSON."""
+    """Serialize a storage node's durable state (promised epoch, history and log positions) as a line of JSON."""
     raw: dict[str, object] = {
         "promised": state.promised,
         "owner": state.owner,
@@ -90,7 +93,7 @@ def dump_state(state: DurableState) -> str:
 
 
 def load_state(text: str | bytes) -> DurableState:
-    """Parse `dump_state`. Raise KeyError, TypeError or ValueError for anything else."""
+    """Parse a storage node's durable state from JSON. Raise KeyError, TypeError or ValueError if it is malformed."""
     raw = json.loads(text)
     return DurableState(
         unknown=check_fields("the state of the journal", raw, _FIELDS[STATE]),

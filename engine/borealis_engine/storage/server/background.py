@@ -99,7 +99,10 @@ class Background:
     # --- in the thread ----------------------------------------------------------------------------------------------
 
     def pause(self, size: int, *, least_rate: float = 0.0) -> None:
-        """Sleep to keep the rate limit after `size` bytes of work. Raise Stopped if the thread should stop."""
+        """Sleep to keep the rate limit after `size` bytes of work. Raise Stopped if the thread should stop.
+
+        The sleep is shortened if the work would otherwise be slower than `least_rate` bytes per second.
+        """
         self._owed += self.pace.find_pause(size, time.monotonic() - self._since, least_rate)
         self._allow(self._owed + STEP_S)
         if self._owed >= SHORTEST_S:

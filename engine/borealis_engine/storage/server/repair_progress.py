@@ -14,7 +14,11 @@ class RepairProgress:
         self._missing = 0  # at the last observation
 
     def observe(self, *, missing: int, is_behind: bool, flush: Lsn) -> Progress | None:
-        """Return the progress, given the number of missing blobs and the end of the log; None without a repair."""
+        """Return the node's progress in fetching the blobs and log that it lacks, or None if it lacks nothing.
+
+        `missing` is the number of missing blobs, `is_behind` means that log is missing, and `flush` is the end of the
+        node's log.
+        """
         self._fetched += max(0, self._missing - missing)
         self._missing = missing
         if not missing and not is_behind:

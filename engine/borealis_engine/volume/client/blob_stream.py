@@ -73,7 +73,7 @@ class BlobStream:
         on_full: Callable[[], None] = lambda: None,
         timeout_s: float | None = None,
     ) -> Future[None]:
-        """Start uploading a blob, from any thread. The upload waits until two zones have accepted it.
+        """Start uploading a blob, from any thread. The returned future completes only after two zones have stored it.
 
         `on_full` is called on the event loop whenever a node has no space. The returned future fails with TimeoutError
         after `timeout_s` seconds, and is cancelled by `aclose`. Raise ImageVoid if the volume is encrypted and the blob
@@ -88,7 +88,10 @@ class BlobStream:
         self._away.update(members)
 
     def keep_only(self, blobs: Set[str]) -> None:
-        """Stop protecting all blobs except `blobs`. Storage nodes may then delete those that no page image uses."""
+        """Stop protecting the uploaded blobs from garbage collection, except for `blobs`.
+
+        Storage nodes may then delete the unprotected blobs that no page image uses.
+        """
         self._holders = {blob: holders for blob, holders in self._holders.items() if blob in blobs}
 
     async def aclose(self) -> None:
@@ -114,7 +117,11 @@ class BlobStream:
     async def _distribute(
         self, blob: str, path: Path, deliveries: dict[MemberId, Delivery], on_full: Callable[[], None]
     ) -> None:
-        """Upload the blob to each node that the current configuration assigns it to, until enough have stored it."""
+        """Upload a blob to the storage nodes on which it belongs under the current configuration.
+
+        Return once all have stored it, or once the required number of zones has it and the remaining uploads have
+        failed or stalled. `deliveries` collects the upload to each node. `on_full` is called if a node has no space.
+        """
         holders = self._holders.setdefault(blob, set())
         while True:
             config = self._connections.config

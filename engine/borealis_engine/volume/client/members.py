@@ -224,7 +224,11 @@ class Members:
         paced: bool = False,
         on_open: requests.OnOpen | None = None,
     ) -> AsyncGenerator[m.Feed, None]:
-        """Stream a member's log from `start` on, as `requests.subscribe` does. Wrap in `contextlib.aclosing`."""
+        """Stream a member's log from `start` up to the durable LSN as it advances. Wrap in `contextlib.aclosing`.
+
+        With `batched`, log arrives ten times a second instead of after each commit, and with `paced` thirty times.
+        `on_open` is called with the connection once it is open.
+        """
         return requests.subscribe(
             self._endpoint, self.member(id), start=start, batched=batched, paced=paced, on_open=on_open
         )
@@ -308,7 +312,7 @@ class _MemberConnection:
             self._members.listener.disconnected(self.member.id)
 
     def end(self) -> None:
-        """Drop the connection, reporting it, and do not connect again."""
+        """Close the connection permanently, and tell the listener that the member is disconnected."""
         self._ended = True
         self._task.cancel()
         if self.channel is not None:

@@ -1,10 +1,11 @@
 """The header of the initial page image, which storage nodes read without unpacking the image.
 
-A blob is MAGIC, the length of the description, the description (JSON), the log of epoch 1 from `log_start` to
-`log_end`, and an archive of the files, which only the SQL engine reads. Invariant: the blob's digest covers the log of
-epoch 1, so a node that adopts an image adopts its log with it.
+The image is a single blob, which consists of MAGIC, the length of the description, the description (JSON), the log of
+epoch 1 from `log_start` to `log_end`, and an archive of the files, which only the SQL engine reads. Invariant: the
+blob's digest covers the log of epoch 1, so all nodes that store the same image have the same log for epoch 1.
 
-In an encrypted image the log is ciphertext of the same length, and the archive is sealed (`images.initial_image`).
+In an encrypted image the log is ciphertext of the same length, and the archive is encrypted too
+(`images.initial_image`).
 """
 
 import hashlib
@@ -50,7 +51,7 @@ class ImageDescription:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ImageHead:
-    """The description of an image, and the offsets of its parts in the blob."""
+    """The parsed header of an initial page image: its metadata, and the offsets of its log and its file archive."""
 
     description: ImageDescription
     log_offset: int
@@ -93,9 +94,9 @@ def assemble_image(description: ImageDescription, content: bytes) -> Image:
 
 
 def parse_head(prefix: bytes | memoryview) -> ImageHead:
-    """Parse the head from the first bytes of a blob; HEAD.size + MAX_DESCRIPTION of them always suffice.
+    """Parse the header of an initial page image from `prefix`, the image's first bytes.
 
-    ImageMalformed if they are not an image of a known format, or are cut short.
+    HEAD.size + MAX_DESCRIPTION bytes always suffice. Raise ImageMalformed for an unknown format or a truncated header.
     """
     if len(prefix) < HEAD.size:
         raise ImageMalformed("shorter than the head of an image")

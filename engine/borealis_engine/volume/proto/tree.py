@@ -72,7 +72,7 @@ def choose_buckets(files: int, before: int) -> int:
 
 
 def find_bucket(path: str, buckets: int) -> int:
-    """Return the number of the bucket to which a path belongs."""
+    """Return the number of the hash bucket that holds `path` in a page image's file listing with `buckets` buckets."""
     return crc32c(path.encode()) % buckets
 
 
@@ -141,9 +141,9 @@ def render_bucket(bucket: Bucket, home: str) -> bytes:
 
 
 def parse_bucket(data: bytes, home: str) -> Bucket:
-    """Parse the output of `render_bucket`.
+    """Parse one hash bucket of a page image's file listing. `home` names the blob from which `data` was read.
 
-    Raise ManifestMalformed for anything else, and for a path outside the data directory.
+    Raise ManifestMalformed if the data is malformed, or has a path outside the data directory.
     """
     with refusing("bucket"):
         raw = _unpack(data, "directories", "small", "large", "blobs")
@@ -204,7 +204,10 @@ def _parse_piece(raw: list[int], blobs: list[str]) -> Piece:
 
 
 def _render_layer(layer: Layer, blobs: _Blobs) -> list[Any]:
-    """Serialize a layer. Pages that are contiguous from page 0 are stored as a count, others as a hex bitmap."""
+    """Serialize the location and page numbers of a layer: the pages of an extent that one page image has written.
+
+    Page numbers that are contiguous from 0 are stored as a count, and others as a hexadecimal bitmap.
+    """
     assert layer.chunk_pages == CHUNK_PAGES
     pages = layer.pages
     count = layer.pages.bit_count()

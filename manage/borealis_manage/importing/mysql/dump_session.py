@@ -51,7 +51,7 @@ class DumpSession:
         self._read_settings()
 
     def run(self, statement: bytes, code: str, line: int) -> None:
-        """Run a statement. `code` is the start of the statement, stripped of comments."""
+        """Run the statement at line number `line` of the dump file. `code` is its beginning, stripped of comments."""
         if (ends := _ENDS.match(code)) and ends[1] and self._split:
             raise InvalidArgument(
                 f"this rolls back more than {SPLIT_BYTES >> 20} MiB, which the import has committed in parts",
@@ -70,7 +70,7 @@ class DumpSession:
             self._session.run("set unique_checks = 1")
 
     def insert(self, statement: bytes, line: int) -> list[str]:
-        """Run an INSERT, and return the server's warnings about its values."""
+        """Run the INSERT at line number `line` of the dump file, and return the server's warnings about its values."""
         if self._session.autocommits and not self._session.in_transaction:
             self._session.run("begin")
             self._batching = True
@@ -111,7 +111,10 @@ class DumpSession:
         self._read_settings()
 
     def finish(self, line: int) -> None:
-        """Commit the last batch of INSERTs. Raise CommandError if the file ends with uncommitted changes."""
+        """Commit the last batch of INSERTs. Raise CommandError if the file ends with uncommitted changes.
+
+        `line` is the number of the dump file's last line, for the error message.
+        """
         if self._changed_at:
             raise explain_cut(line, "`COMMIT;`").add_detail(
                 f"Nothing commits the changes from line {self._changed_at} on"

@@ -143,7 +143,11 @@ def _translate_element(text: str, notes: set[str], *, legacy: bool) -> str:
 
 
 def _translate_default(kind: str, attributes: str, *, legacy: bool) -> str:
-    """Parenthesize a column default where MySQL requires it: an expression, or any default of a TEXT or BLOB."""
+    """Parenthesize a column default where MySQL requires it: an expression, or any default of a TEXT or BLOB.
+
+    `kind` is the column's type name, and `attributes` is the rest of its definition, which is returned rewritten.
+    `legacy` means that the definition comes from MariaDB or MySQL 5.
+    """
 
     def read_precision(text: str) -> int:
         found = re.match(r"\w*\s*\(\s*(\d+)", text)

@@ -79,7 +79,8 @@ def read_history(client: ApiClient, cluster: Object, since: float, until: float)
 def _read_stored(client: ApiClient, query: str, pod: Object, history: RecordedHistory) -> str:
     """Fetch the older, persisted part of the performance history through `pod`, and add it to `history`.
 
-    Return "" on success, or else the reason why some of it is missing.
+    `query` is the URL query string that selects the period. Return "" on success, or else the reason why some of it is
+    missing.
     """
     following = str(ChunkName(0, 0, 0))
     problem = ""
@@ -94,7 +95,10 @@ def _read_stored(client: ApiClient, query: str, pod: Object, history: RecordedHi
 
 
 def _read_page(client: ApiClient, query: str, pod: Object, seconds: float = pods.METRICS_S) -> HistoryPage | str:
-    """Request one page of history from an instance. Return the page, or an error message."""
+    """Request one page of results from an instance's performance history. Return it, or an error message.
+
+    `query` is the URL's query string, and `seconds` is the timeout.
+    """
     try:
         return HistoryPage.from_json("".join(pods.read_probe(client, pod, f"{HISTORY}?{query}", seconds)))
     except CommandError as error:

@@ -125,7 +125,10 @@ def inside(server: Database, database: str) -> Database:
 
 @contextmanager
 def enter(server: Database, home: Session, database: str) -> Iterator[Session]:
-    """Open a session in a database, even if only its owner has the CONNECT privilege."""
+    """Open a session in a database, even if only its owner has the CONNECT privilege.
+
+    `home` is an open session on the same server. If necessary, it grants the owner's role to its user for the login.
+    """
     with ExitStack() as stack:
         with borrowing(home, *column(home, _CLOSED, database)):
             session = stack.enter_context(inside(server, database).session())

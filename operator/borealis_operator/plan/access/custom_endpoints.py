@@ -32,7 +32,10 @@ def custom_endpoint_steps(facts: Facts) -> Iterator[Action]:
 
 
 def render_custom_endpoints(facts: Facts) -> list[dict[str, Any]] | None:
-    """Return `status.customEndpoints`, or None if empty. It is also the fallback if the spec becomes invalid."""
+    """Return `status.customEndpoints`, or None if there are no custom endpoints.
+
+    The entries repeat the endpoints' settings, which the operator falls back on if the spec becomes invalid.
+    """
     cluster = facts.cluster
     return [
         {

@@ -13,7 +13,10 @@ from borealis_operator.render.placement import read_shunned_hosts
 
 
 def with_host_labels(facts: Facts, actions: Iterable[Action]) -> Iterator[Action]:
-    """Yield the actions, preceding each pod creation with the host labels that its anti-affinity refers to."""
+    """Yield `actions`, and before each pod creation, patches that label existing pods with their host names.
+
+    Only pods on the hosts that the new pod must avoid are labelled. Its pod anti-affinity selects them by that label.
+    """
     hosts = {node.name: node.hostname for node in facts.nodes}
     unlabelled = {
         pod.name: hosts[pod.node]

@@ -98,7 +98,10 @@ class Transition:
 
 
 class Adopting(Transition):
-    """A reconcile pass that only takes ownership of an existing volume, or advances the takeover of restored disks."""
+    """The mode of a reconcile pass that only takes over existing storage for this DBCluster.
+
+    That is either the volume of an earlier DBCluster, or disks that were restored from copies.
+    """
 
 
 class ChangingVersion(Transition):

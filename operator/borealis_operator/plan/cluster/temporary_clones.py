@@ -75,7 +75,10 @@ def abandon_clone(raw: Raw, *, now: float) -> Iterator[Action]:
 
 
 def evict_clones(facts: Facts, *, is_rebuilt: bool) -> Iterator[Action]:
-    """Delete the temporary clones that would hold up this cluster's deletion, stop or rebuild."""
+    """Delete the temporary clones that would hold up this cluster's deletion, stop or rebuild.
+
+    `is_rebuilt` means that this cluster is a secondary whose volume is being recreated from the primary region.
+    """
     if facts.cluster.deleting or facts.cluster.spec.stopped or is_rebuilt:
         for clone in facts.own_clones:
             if clone.disposable:

@@ -1,10 +1,10 @@
 """Run one materializer pod, which creates the volume's page images and backup, once the cluster has had a writer.
 
-It also proves that every commit can be replayed, so it runs even on an idle database.
+The pod also proves that every commit can be replayed, so it runs even on an idle database.
 
 The pod is disposable: a replacement continues from the newest page image, and two can safely run at the same time. This
-module therefore needs no state. A new engine image simply recreates the pod: immediately, or in its turn if all pods
-are being upgraded.
+module therefore needs no state. A new engine image simply recreates the pod: immediately, or after the storage nodes if
+all pods are being upgraded.
 """
 
 from collections.abc import Iterable, Iterator
@@ -75,7 +75,10 @@ def _keep_priority(pod: Pod) -> tuple[bool, float]:
 
 
 def _explain_replacement(a: InstancesAssessment, pod: Pod, *, final: bool) -> str:
-    """Return why the materializer pod must be recreated; empty if it can stay."""
+    """Return why the materializer pod must be recreated; empty if it can stay.
+
+    `final` is True while the final backup of a stop or deletion is being written.
+    """
     facts = a.facts
     status = pod.instance_status
     if status and status.backup and status.backup.finishing and not final:

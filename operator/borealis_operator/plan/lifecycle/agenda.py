@@ -1,4 +1,7 @@
-"""Decide from the conflict table which requested operations run. Each request either runs or has a reason to wait."""
+"""Decide which of a cluster's requested operations, such as a stop or an upgrade, may run now.
+
+The module `table` lists the operations that conflict. Each request either runs or has a reason to wait.
+"""
 
 from collections.abc import Iterable
 from dataclasses import dataclass

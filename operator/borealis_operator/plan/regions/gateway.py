@@ -67,7 +67,10 @@ def gateway_steps(a: InstancesAssessment) -> Iterator[Action]:
 
 
 def _explain_replacement(a: InstancesAssessment, pod: Pod, issued: float) -> str:
-    """Return why the gateway pod must be recreated; empty if it can stay."""
+    """Return why the gateway pod must be recreated; empty if it can stay.
+
+    `issued` is the creation time of the gateway's certificate Secret, in seconds since 1970.
+    """
     facts = a.facts
     reaches_quorum = a.storage.heard >= facts.write_quorum  # if not, the operator itself may be isolated
     if reason := find_certain_loss(pod, {node.name for node in facts.nodes if not node.ready}, now=facts.now):

@@ -19,7 +19,8 @@ from borealis_operator.render.gateway import render_gateway_service
 def gateway_service_steps(facts: Facts) -> Iterator[Action]:
     """Create, update or delete the gateway's Service.
 
-    While `spec.global` is invalid, a live Service is kept, and a new one is not exposed.
+    While `spec.global` is invalid, an existing Service is left unchanged, and a new one is reachable only inside
+    Kubernetes.
     """
     name = gateway_name(facts.cluster.name)
     asked = read_global(facts)

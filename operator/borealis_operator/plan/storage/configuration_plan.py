@@ -226,7 +226,10 @@ def _make_first_config(facts: Facts) -> VolumeConfig:
 
 
 def _describe_too_new(live: Manifest | None) -> str:
-    """Return an error message if the volume's ConfigMap needs a later release; empty if it is missing or damaged."""
+    """Return an error message if the volume's ConfigMap, `live`, has a format that only a later release can read.
+
+    Otherwise return an empty string, even if the ConfigMap is missing or damaged.
+    """
     try:
         parse(str(section(live or {}, "data").get(VOLUME_KEY)))
     except ValueError as error:

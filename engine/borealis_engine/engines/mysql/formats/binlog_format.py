@@ -37,7 +37,10 @@ class TransactionScanner:
 
 @dataclass(frozen=True, slots=True)
 class BinlogFormat:
-    """The log format of a MySQL volume. The default alignment is that of a new volume."""
+    """The log format of a MySQL volume.
+
+    `alignment` is the unit, in bytes, in which the volume discards old log. New volumes use the default.
+    """
 
     alignment: int = 4 << 20
 
@@ -51,7 +54,10 @@ class BinlogFormat:
         return BinlogFormat(alignment)
 
     def find_end(self, start: Lsn, tail: bytes, *, may_pad: bool = True) -> LogEnd | None:
-        """Return the end of the last complete record, or None if `tail` contains no record boundary."""
+        """Return the end of the last complete record, or None if `tail` contains no record boundary.
+
+        `tail` is the log from the LSN `start` on. `may_pad` concerns PostgreSQL's segment switches, and is ignored.
+        """
         parser = RecordParser(start)
         parser.receive_data(tail)
         return None if parser.end is None else LogEnd(end=parser.end)
@@ -61,7 +67,10 @@ class BinlogFormat:
         return RecordParser(start)
 
     def scan_commits(self, start: Lsn, until: datetime) -> TransactionScanner:
-        """Return a scanner that finds the last commit at or before `until`. Users cannot set commit timestamps."""
+        """Return a scanner that reads the log from `start`, and finds the last commit at or before `until`.
+
+        It relies on the binlog's commit timestamps, which database users are not allowed to override.
+        """
         return TransactionScanner(start, until)
 
     def begun_epochs(self, history: History, durable: Lsn) -> History:
@@ -73,7 +82,7 @@ class BinlogFormat:
 
 
 def render_origin(start: Lsn, epoch: Epoch, system_identifier: int) -> bytes:
-    """Return the ORIGIN record, which begins the log of a new volume or of a backtrack at `start`."""
+    """Return the first log record (kind ORIGIN) of a new volume or after a backtrack, to be written at `start`."""
     framer = Framer(start)
     framer.add_record(Kind.ORIGIN, struct.pack("<QQ", system_identifier, epoch))
     return bytes(framer.out)

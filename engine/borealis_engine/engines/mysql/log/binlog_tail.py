@@ -1,8 +1,9 @@
 """Reads new transactions from the writer's binlog, and wraps each in a record of the volume's log.
 
 Invariants:
-- After a sync, framing of a transaction begins only when the file contains all of it. The file size at a sync may fall
-  inside the next commit group. The exception is a transaction so large that mysqld sends an early request for it.
+- After a sync, a transaction is copied into a record only when the file contains all of it. The file size at a sync may
+  fall inside the next commit group. The exception is a transaction so large that mysqld asks the agent to begin reading
+  it before the sync.
 - All transactions have the same UUID and consecutive numbers. A replica would silently skip a repeated number, and
   silently accept a gap.
 """

@@ -63,7 +63,7 @@ class Doubts:
             self._unlisted[gtid, name, outcome] = self._unlisted.get((gtid, name, outcome), 0) + len(rows.images)
 
     def add_statement(self, gtid: Gtid, statement: bytes) -> None:
-        """Record a statement that was skipped together with the rest of its transaction."""
+        """Record, for the user to review, a statement that replay skipped with the rest of the transaction `gtid`."""
         self._found.append(_Doubt(gtid, "", "skipped", hide_passwords(statement.decode(errors="backslashreplace"))))
 
     def forget(self) -> None:

@@ -27,7 +27,10 @@ _TABLES: Final = """
 
 
 class Table(NamedTuple):
-    """The name of a user table. With an empty `database`, it names a category of metadata from `definitions.KINDS`."""
+    """The subject of one checksum, normally a user table.
+
+    If `database` is empty, `name` is instead a category of schema objects or accounts, from `definitions.KINDS`.
+    """
 
     database: str
     name: str
@@ -48,7 +51,10 @@ async def list_tables(sessions: Sessions) -> dict[Table, int]:
 async def checksum_tables(
     sessions: Sessions, session: Session, tables: Sequence[Table], is_valid: Callable[[], bool]
 ) -> dict[Table, int]:
-    """Checksum `tables` in the session's snapshot, then roll back. Stop early on an error or if `is_valid` is False."""
+    """Return the checksums of `tables` in the snapshot of `session`, then roll back its transaction.
+
+    Stop early on an error, or when `is_valid` returns False because DDL may have run since the snapshot was taken.
+    """
     found = dict[Table, int]()
     await session.rows("savepoint unlocked")
     for table in tables:
@@ -67,7 +73,10 @@ async def checksum_tables(
 
 
 async def require_intact(sessions: Sessions, tell: Callable[[str], None]) -> None:
-    """Run CHECK TABLE on all user tables. Raise CommandFailed for the first damaged one."""
+    """Run CHECK TABLE on all user tables. Raise CommandFailed for the first damaged one.
+
+    `tell` receives progress messages.
+    """
     tables = await list_tables(sessions)
     for number, table in enumerate(tables, 1):
         note_progress("checking the tables", number - 1, len(tables))

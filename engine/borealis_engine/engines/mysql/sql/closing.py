@@ -20,10 +20,12 @@ _CLIENTS: Final = """
 async def kill_idle_sessions(
     sessions: Sessions, peer: str, is_young: Callable[[int], bool]
 ) -> AsyncGenerator[int, None]:
-    """Terminate idle sessions, and yield how many sessions remain. See `Writer.close_idle_sessions`.
+    """Terminate idle sessions, and yield how many sessions remain.
 
-    A session must be idle in two consecutive polls, because a poll is not atomic. It may read the session's command
-    just before a COMMIT and its transaction state during that COMMIT, and so mistake the session for idle.
+    Only sessions from the IP address `peer` are affected, or all if it is empty. `is_young` returns whether the session
+    from a given client port is too new to be closed. A session must be idle in two consecutive polls, because a poll is
+    not atomic. It may read the session's command just before a COMMIT and its transaction state during that COMMIT, and
+    so mistake the session for idle.
     """
     due_at = dict[int, float]()  # when to terminate each session that was idle in the last poll
     while True:

@@ -1,7 +1,8 @@
 """Reads what PostgreSQL's logging collector writes, through named pipes in place of its files.
 
-Only the collector writes whole messages with role, client and database. On standard error, processes tear each other's
-long messages, and dblink prints any text that a remote server sends. Such text arrives here in a pipe of its own.
+Only the collector writes whole messages with role, client and database. Standard error cannot be trusted: long messages
+of different processes are interleaved there, and dblink prints any text that a remote server sends. Such unstructured
+text is read from a separate pipe.
 
 Invariant: memory is bounded. A process that logs faster than the agent reads is blocked; others are unaffected.
 """
@@ -52,7 +53,10 @@ def choose_audit_library(binaries: Binaries, setup: InstanceSetup) -> str:
 
 
 class JsonLog(LogReader):
-    """Reads PostgreSQL's jsonlog output. All events go to the sink, and server log messages also to `on_text`."""
+    """Reads PostgreSQL's jsonlog output, and passes its audit and server log events to `sink` for export.
+
+    The text of server log messages is also passed to the callback `on_text`.
+    """
 
     def __init__(
         self, pipe: int, sink: LogSink, on_text: Callable[[str], object], on_given_up: Callable[[], object]
@@ -119,7 +123,10 @@ class Collector:
         return render_arguments({**choose_parameters(self._sink.export), "log_directory": str(self._folder)})
 
     def open(self, account: Account | None) -> None:
-        """Make the pipes and begin to read them. Raise ServerDied if that fails."""
+        """Create the named pipes for PostgreSQL's log, and begin to read them. Raise ServerDied on failure.
+
+        `account` is the operating system user that runs the server, or None if that is the agent's user.
+        """
         try:
             make_private(self._folder, account)
             self._start(JSON_FILE, lambda pipe: JsonLog(pipe, self._sink, self._on_text, self._on_given_up))

@@ -46,7 +46,7 @@ def limit(history: History, timeline: Epoch) -> Lsn | None:
 
 
 def newest(named: tuple[EpochStart, ...]) -> Epoch:
-    """Return the newest timeline, which a standby follows."""
+    """Return the newest timeline in `named`, the epochs that are exposed to PostgreSQL. A standby follows it."""
     return named[-1].timeline
 
 

@@ -1,4 +1,7 @@
-"""PostgreSQL's WAL as a `client.log.log_format.LogFormat`. Its alignment is the size of a WAL segment."""
+"""PostgreSQL's implementation of `client.log.log_format.LogFormat`, which finds records and commits in the WAL.
+
+The format's `alignment`, the unit in which the volume discards old log, is the size of a WAL segment.
+"""
 
 from dataclasses import dataclass
 from datetime import datetime
@@ -29,7 +32,10 @@ class WalFormat:
         return WalFormat(alignment)
 
     def find_end(self, start: Lsn, tail: bytes, *, may_pad: bool = True) -> LogEnd | None:
-        """Return the end of the last complete record, or None if `tail` is too short to determine it."""
+        """Return the end of the last complete record in `tail`, the WAL from `start` on; None if `tail` is too short.
+
+        With `may_pad`, a segment switch record counts as complete even if the zeros that fill its segment are missing.
+        """
         return wal.find_end(start, tail, self.alignment, may_pad=may_pad)
 
     def scan_records(self, start: Lsn) -> wal.RecordScanner:
@@ -37,9 +43,12 @@ class WalFormat:
         return wal.RecordScanner(start, self.alignment)
 
     def scan_commits(self, start: Lsn, until: datetime) -> CommitScanner:
-        """Begin a scan for the last transaction that ended at or before a time."""
+        """Return a scanner that reads the WAL from `start`, and finds the last transaction that ended by `until`."""
         return CommitScanner(start, self.alignment, until=until)
 
     def begun_epochs(self, history: History, durable: Lsn) -> History:
-        """Return the epochs that may be exposed to PostgreSQL as timelines."""
+        """Return the epochs that may be exposed to PostgreSQL as timelines.
+
+        The newest epoch is left out until the first WAL record of its timeline is below the durable LSN, `durable`.
+        """
         return timelines.named_entries(history, durable)

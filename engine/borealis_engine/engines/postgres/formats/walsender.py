@@ -46,19 +46,22 @@ class SenderPhase(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Identify:
-    """IDENTIFY_SYSTEM: answer with `identify`."""
+    """Event: the WAL receiver has sent IDENTIFY_SYSTEM. The caller must answer with `WalSender.identify`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AskHistory:
-    """TIMELINE_HISTORY: answer with `history` or `refuse`."""
+    """Event: the WAL receiver has sent TIMELINE_HISTORY. The caller must call `WalSender.history` or `refuse`."""
 
     timeline: Epoch
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Start:
-    """START_REPLICATION: answer with `start_copy`, `end_of_timeline` or `refuse`."""
+    """Event: the WAL receiver has sent START_REPLICATION.
+
+    The caller must answer with the `WalSender` method `start_copy`, `end_of_timeline` or `refuse`.
+    """
 
     lsn: Lsn
     timeline: Epoch | None

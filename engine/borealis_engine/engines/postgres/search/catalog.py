@@ -58,9 +58,9 @@ class DatabaseCatalog:
         return running
 
     def load_file(self, heaps: StoredHeaps, catalog: int, file: int) -> Iterator[tuple[int, CatalogEdit]]:
-        """Load one catalog file from the page image and start tracking it.
+        """Load a system catalog's rows from the page image, and start tracking its file's changes in the WAL.
 
-        Yield (XID, edit) for uncommitted changes.
+        `catalog` is the catalog's OID, and `file` is its relfilenode. Yield (XID, edit) for uncommitted changes.
         """
         self.files[file] = catalog
         for page, each in heaps.list_live(f"{self.folder}/{file}"):
@@ -75,7 +75,10 @@ class DatabaseCatalog:
                 yield each.xmax, edit._replace(order=1, row=b"")
 
     def load_pages(self, blocks: Iterable[BlockReference], *, is_template: bool = False) -> None:
-        """Load the tuples from the full-page images that VACUUM FULL or CREATE DATABASE has logged."""
+        """Load the tuples from the full-page images that VACUUM FULL or CREATE DATABASE has logged.
+
+        `is_template` means that CREATE DATABASE copied the pages, whose tuples then become the new database's rows.
+        """
         for block in blocks:
             catalog = self.files[block.file]
             for each in heap.list_tuples(block.restore_page()):

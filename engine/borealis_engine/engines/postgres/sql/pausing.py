@@ -47,6 +47,9 @@ async def prepare_pause(sql_address: SqlAddress, *, keeps_counters: bool = False
     """Prepare PostgreSQL for a serverless pause, by vacuuming changed tables and running a checkpoint.
 
     Return the reason if the cluster must not pause, otherwise an empty string.
+
+    `keeps_counters` means that autovacuum's per-table counters survive the pause. If they do not, a table below the
+    ANALYZE threshold is analyzed with a probability proportional to its changes.
     """
     async with session(sql_address) as connection:
         databases = [str(name) for (name,) in await rows(connection, _DATABASES)]

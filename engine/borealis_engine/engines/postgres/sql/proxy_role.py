@@ -99,7 +99,10 @@ async def _drop(connection: Session) -> None:
 
 
 async def connect_as_proxy(address: str, password: str, authorities: Path) -> Session:
-    """Log in at a writer as PgBouncer does for a lookup. Raise psycopg.Error if that fails."""
+    """Log in to the writer as the role with which PgBouncer looks up passwords. Raise psycopg.Error on failure.
+
+    `authorities` is the file of CA certificates against which the server is verified.
+    """
     return await psycopg.AsyncConnection.connect(
         host=address,
         port=POSTGRESQL.port,
@@ -120,7 +123,10 @@ async def connect_as_proxy(address: str, password: str, authorities: Path) -> Se
 
 
 async def try_lookup(address: str, password: str, authorities: Path) -> str:
-    """Test the proxy's login and password lookup on the writer. Return the error, or an empty string on success."""
+    """Test the proxy's login and password lookup on the writer. Return the error, or an empty string on success.
+
+    `authorities` is the file of CA certificates against which the server is verified.
+    """
     try:
         async with await connect_as_proxy(address, password, authorities) as connection:
             await connection.execute(f"select from {LOOKUP}('')".encode())

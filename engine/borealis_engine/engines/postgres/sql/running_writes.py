@@ -52,7 +52,11 @@ class Backends:
         self._cancelled = cancelled
 
     async def cancel(self, *, older_than: float, everybody: bool, reason: str) -> None:
-        """Cancel the statements of writing transactions. Terminate a session that still writes after a grace period."""
+        """Cancel the statements of writing transactions that began more than `older_than` seconds ago.
+
+        With `everybody`, also cancel DROP, TRUNCATE and statements that do not seem to write. A session that still
+        writes after a grace period is terminated. `reason` is logged.
+        """
         now = asyncio.get_running_loop().time()
         cancelled = self._cancelled
         spared = [key for key, at in cancelled.items() if now - at <= PATIENCE_S]
@@ -73,7 +77,10 @@ class Backends:
 
 
 async def watch_writes(sql_address: SqlAddress, look: Callable[[Backends], Awaitable[None]], every_s: float) -> None:
-    """Pass the WAL insert position to `look` every `every_s` seconds, until cancelled. Reconnect after errors."""
+    """Call `look` every `every_s` seconds, until cancelled. Reconnect after errors.
+
+    `look` receives a `Backends`, which has the current WAL insert position and can cancel writing statements.
+    """
     cancelled: dict[str, float] = {}
 
     async def look_once(connection: Session) -> None:

@@ -1,8 +1,9 @@
 """Carries the counters by which autovacuum chooses tables from one writer to the next (decision 152).
 
-PostgreSQL keeps them in memory, and a standby has none. So a writer stores them among the database's own records, and
-the next one adds them to its own (`preload/vacuum_counters.c`). A record has the key `DATABASE/GROUP`, and for each of
-its tables `OID DEAD CHANGED INSERTED`, with commas between them.
+PostgreSQL keeps them in memory, and a standby has none. So a writer stores them in the database, with Borealis's other
+metadata records, and the next one adds them to its own (`preload/vacuum_counters.c`). A database's tables are divided
+by OID into 64 groups, each with one record under the key `DATABASE/GROUP`. The record is a comma-separated list of `OID
+DEAD CHANGED INSERTED`: each table's counts of dead, changed and inserted tuples.
 
 Invariant: a writer adds the stored counters at most once, and overwrites none before that.
 """
@@ -73,7 +74,10 @@ class VacuumCounters:
         self._lock = asyncio.Lock()
 
     async def keep(self) -> None:
-        """Restore the counters, then save them periodically while the server is active, until cancelled."""
+        """Restore autovacuum's per-table counters that the previous writer saved, and keep saving them for the next.
+
+        They are saved periodically while the server is active, until this task is cancelled.
+        """
         while True:
             began = time.monotonic()
             try:

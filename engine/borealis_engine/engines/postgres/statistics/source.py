@@ -1,4 +1,7 @@
-"""PostgreSQL's `StatisticsSource`. It uses a session that is open anyway, so it works with all connections taken."""
+"""Reads PostgreSQL's statistics for monitoring, as an implementation of `StatisticsSource`.
+
+Short queries reuse a session that the agent keeps open, so they work even when max_connections is reached.
+"""
 
 import asyncio
 from collections import Counter
@@ -85,7 +88,10 @@ class PostgresStatistics:
         return {culprits.decode_name(name): f"base/{oid}" for name, oid, _ in found}
 
     async def read_sequences(self, database: str, first: str, count: int) -> SequenceBatch:
-        """Return the usage of up to `count` sequences. A new session is used, so that its caches are freed again."""
+        """Return how much of their range up to `count` sequences have used, from the cursor `first` (empty to start).
+
+        Each call opens a new session, so that the backend's caches are freed afterwards.
+        """
         if database in self._closed:
             return SequenceBatch((), "")
         with sql_errors():

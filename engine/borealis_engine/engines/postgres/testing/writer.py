@@ -1,4 +1,4 @@
-"""Makes a standby the writer of a volume in memory, as an election would."""
+"""Test support: promotes a standby to be the writer of an in-memory volume, without an election."""
 
 from borealis_engine.contract.volume import Epoch
 from borealis_engine.engines.postgres.log.logwriter import connect_log_writer

@@ -1,4 +1,7 @@
-"""Builds PostgreSQL's preloaded library with a wrong assumption, as if PostgreSQL had another layout."""
+"""Test support: builds Borealis's LD_PRELOAD library with a wrong constant for PostgreSQL's internal structures.
+
+This simulates a PostgreSQL build whose memory layout the library does not know.
+"""
 
 import os
 import subprocess

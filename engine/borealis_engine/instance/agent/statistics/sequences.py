@@ -1,4 +1,4 @@
-"""Finds the fullest sequences of all databases, a few batches at a time.
+"""Finds the sequences that are closest to exhaustion in all databases, reading a few batches of them at a time.
 
 Invariant: one step reads at most BATCHES + 1 batches, and a database that cannot be read delays no other one.
 """
@@ -67,7 +67,10 @@ class SequenceScan:
         return heapq.nlargest(FULLEST, latest.values())
 
     async def _read_batch(self, start: _BatchStart) -> str:
-        """Read a batch and return the next one's cursor. After an error, keep the database's previous results."""
+        """Read one batch of a database's sequences. Return the cursor of its next batch, or "" if there is none.
+
+        After an error, return "" and keep the database's previous results.
+        """
         try:
             batch = await self._source.read_sequences(start.database, start.first, BATCH)
         except (ServerDied, StatementFailed) as error:

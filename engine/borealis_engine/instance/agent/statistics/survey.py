@@ -1,7 +1,7 @@
 """Collects the statistics whose cost grows with the schema: the list of databases, their sizes, and their sequences.
 
-Invariant: after each step comes a pause of PAUSE_FACTOR times its duration, up to LONGEST_PAUSE_S. Only an edit of
-the settings ends it early.
+Invariant: after collecting one of these statistics, the agent pauses for PAUSE_FACTOR times as long as that took, up to
+LONGEST_PAUSE_S. Only a change of the monitoring settings ends the pause early.
 """
 
 import asyncio
@@ -63,7 +63,7 @@ class SchemaSurvey:
         )
 
     async def run(self) -> None:
-        """Run the due collection steps at each sampling interval, until cancelled."""
+        """At each sampling interval, collect the database list, sizes and sequence usage if due, until cancelled."""
         while True:
             await self._context.await_sample()
             await self.take_due_steps()

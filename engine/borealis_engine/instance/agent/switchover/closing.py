@@ -1,6 +1,7 @@
 """Closes client sessions between transactions during a switchover.
 
-The old writer closes all its sessions. The new writer later closes those that still reach it through the old one.
+The old writer closes all its sessions. Its agent then relays new connections to the new writer until the endpoint has
+moved. The new writer later closes these relayed sessions too, so that their clients reconnect directly.
 """
 
 import asyncio
@@ -30,6 +31,8 @@ async def close_all_sessions(writer: Writer, table: SharedClosing, place: LocalS
     Logged-in sessions are counted by SQL, and clients that have not logged in yet are found in the kernel's socket
     table. A client that logs in between those two reads is missed by both, so two consecutive checks must find no
     client.
+
+    `table` is the shared memory through which the agent asks the server to close sessions.
     """
     table.close_all()
     was_empty = False
@@ -51,7 +54,11 @@ def _has_newcomers(table: SharedClosing, place: LocalSettings, held: Collection[
 
 
 async def close_relayed_sessions(writer: Writer, table: SharedClosing, predecessor: str, tls: Tls) -> None:
-    """Close the sessions relayed by the previous writer once it stops relaying, so that they reconnect directly."""
+    """Close the sessions that pass through the previous writer's pod, so that their clients reconnect directly.
+
+    First wait until that pod, at the address `predecessor`, accepts no new connections. `table` is the shared memory
+    through which the agent asks the server to close sessions.
+    """
     if await await_peer(predecessor, tls, lambda status: not status.holds_clients, seconds=2 * LAG_S) is None:
         return
     try:

@@ -54,7 +54,11 @@ class HeldPort:
         self.inodes = {os.fstat(listener.fileno()).st_ino for listener in self._listeners}
 
     async def relay_to(self, writer: str, admission: RelayAdmission | None) -> None:
-        """Relay waiting connections to the new writer, and new ones too while the Service still routes here."""
+        """Relay waiting connections to the address `writer`, and new ones too while the Service routes to this pod.
+
+        A relayed client appears to come from this pod's address. `admission`, if given, rejects clients that would
+        therefore be matched to a different database account.
+        """
         began = self._arrived_at = time.monotonic()
         accepting = [
             start_task(self._accept(each, writer, admission), "the port for clients") for each in self._listeners

@@ -3,9 +3,10 @@
 This is a clock sweep over the extents that have pages on the disk. A page is evicted if it has not been used since the
 hand last passed it.
 
-Invariant: a page is evicted only if it has a copy with the bytes that the server last wrote (`lazy.page_sources`).
-`collect` turns the library's marks of written pages into `unsaved` pages, and only a completed upload takes a page out
-of those. A write during the upload leaves a new mark, for which the library keeps the page.
+Invariant: a page is evicted only if it has a copy with the bytes that the server last wrote (`lazy.page_sources`). The
+server's LD_PRELOAD library marks each written page in shared memory. `collect` moves these marks to the set of dirty
+pages, `unsaved`, from which only a completed upload removes a page. A write during the upload marks the page again,
+which prevents its eviction.
 
 The caller of each method holds `TrackedFiles.lock`.
 """
@@ -56,7 +57,10 @@ class Eviction:
             await asyncio.sleep(0)
 
     async def choose(self, count: int, *, may_spill: bool) -> Wanted:
-        """Return about `count` pages to evict, or fewer if two clock sweeps find no more."""
+        """Return about `count` pages to evict, or fewer if two clock sweeps find no more.
+
+        Dirty pages, which must first be uploaded to storage nodes, are chosen only if `may_spill` is set.
+        """
         await self.collect()
         chosen = dict[Extent, int]()
         for visits in range(2 * len(self._hand)):
@@ -119,7 +123,7 @@ class Eviction:
 
 
 def mark_saved(extent: Extent, pages: int) -> None:
-    """Mark pages as clean: they now have a remote copy, and may be evicted."""
+    """Mark an extent's pages in the bitmap `pages` as clean: storage nodes have a copy, so they may be evicted."""
     file, number = extent
     if left := file.unsaved.get(number, 0) & ~pages:
         file.unsaved[number] = left
@@ -141,7 +145,10 @@ def _split_unsaved(chosen: Wanted) -> Iterator[Wanted]:
 
 
 def _read_pages(extent: Extent, pages: int) -> bytes:
-    """Read pages from their file. Pages that a concurrent truncation has removed are returned as zeros."""
+    """Read the pages of an extent that the bitmap `pages` selects from the local file.
+
+    Pages that a concurrent truncation has removed are returned as zeros.
+    """
     file, number = extent
     with file.opened() as descriptor:
         assert descriptor is not None

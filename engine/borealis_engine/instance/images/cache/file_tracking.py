@@ -19,7 +19,7 @@ BLOCK: Final = 512  # bytes, the unit of st_blocks
 
 
 class FileTracking:
-    """Keeps the set of tracked files of one data directory up to date."""
+    """Keeps the disk cache's list of files up to date as the server creates and deletes files in its data directory."""
 
     def __init__(self, faults: PageFaults, spilled: SpilledPages, spillable: SpillableFiles) -> None:
         self.used = 0  # bytes that the spillable files took at the last survey

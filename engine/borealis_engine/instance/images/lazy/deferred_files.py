@@ -1,12 +1,14 @@
 """Creates the files of tables when the server first uses them, so that a start does not depend on their number.
 
-A file is *deferred* if the directory's image has it outside its startup files, it is not on the disk, and the server
-has not deleted it. The preloaded library asks before each call that would miss such a file (preload/deferred_files.c).
+A file is *deferred* if it is in the data directory's page image, is not needed at startup, is not on the disk, and has
+not been deleted by the server. The server's LD_PRELOAD library asks the agent to create such a file before any system
+call that would fail to find it (preload/deferred_files.c).
 
 Invariants:
-- A file is in the map, with all its pages missing, before it has its name.
+- All pages of a file are marked as missing in shared memory before the file appears in its directory.
 - A file is created before the server deletes it, and never afterwards.
-- A deferred file has not changed since the directory was extracted. So any later image of its history has it too.
+- A deferred file has not changed since the directory was extracted. So any later page image on the same branch of the
+  log has it too.
 """
 
 import asyncio

@@ -2,8 +2,9 @@
 
 Invariants:
 - The server gets a page as it last wrote it, or as the image has it, or an error; never zeros. A storage node that
-  fails or hangs costs time, because others have the page as well.
-- No page of an extent is evicted while any is fetched. Otherwise a slow fetch could bring an outdated version.
+  fails or hangs costs time, because other nodes have the page as well.
+- No page of an extent is evicted while a page of the same extent is being fetched. Otherwise a slow fetch could install
+  an outdated version of the evicted page.
 """
 
 import asyncio
@@ -143,7 +144,8 @@ class PageFaults:
     async def fetch_hot(self, hot: Iterable[tuple[str, int, int]]) -> None:
         """Prewarm the disk cache with pages that are likely to be read soon, stopping if the disk fills up.
 
-        Each item of `hot` is (path, extent number, page bitmap). The pacing and the errors are those of `fill`.
+        Each item of `hot` is (path, extent number, page bitmap). Sleep half of the time to limit the load. Raise
+        BlobAbsent, BlobUnavailable, ManifestMalformed or OSError if a fetch fails.
         """
         began = time.monotonic()
         fetched = 0
@@ -174,7 +176,10 @@ class PageFaults:
             raise
 
     async def read_pages(self, file: TrackedFile, extent: int, pages: int) -> list[tuple[int, bytes]]:
-        """Read local and missing pages as (offset, bytes) runs, without storing any. The server must not write."""
+        """Return the pages in the bitmap `pages` of one extent, as (offset, bytes) for each contiguous range.
+
+        Missing pages are read from the storage nodes, but not cached on disk. The server must not write meanwhile.
+        """
 
         def join(copies: Contents, present: int) -> list[tuple[int, bytes]]:
             with file.opened() as descriptor:
@@ -267,7 +272,10 @@ class PageFaults:
             ended.set()
 
     async def _read_past_disk(self, file: TrackedFile, first: int, count: int) -> bytes | None:
-        """Fetch the pages of a random read without caching them on disk. Return None if they should be cached."""
+        """Fetch and return `count` pages of a file from page `first` on, without storing them in the disk cache.
+
+        This serves random reads. Return None if the caller should fetch the pages into the cache instead.
+        """
         if self._admission.admits() or (self.native is not None and self.native.needs_credit):
             with suppress(OSError):  # no space: a read that can do without must not fail for that
                 await self.await_space(count * PAGE)

@@ -1,1 +1,4 @@
-"""The file tree of a page image in both of its formats: how it is read, and how the next one is made from it."""
+"""Reads a page image's file tree, the index of its files and their pages, and builds the next image's tree from it.
+
+Page image formats 1 and 2 are both supported.
+"""

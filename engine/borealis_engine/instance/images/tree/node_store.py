@@ -1,7 +1,7 @@
-"""Fetches and caches the nodes of a file tree.
+"""Fetches and caches the nodes of a page image's file tree, the index of its files and their pages.
 
-A `Lookup` is a generator that does no I/O: it yields the nodes that it needs, and receives their contents. So the same
-code serves a query that waits on the event loop, and a capture in its thread.
+A `Lookup` is a generator that does no I/O: it yields the tree nodes that it needs, and receives their contents. So the
+same code can run on the event loop, and in the thread that builds a new page image.
 """
 
 import asyncio
@@ -45,7 +45,7 @@ class NodeCache:
         self._lock = threading.RLock()
 
     def find(self, pieces: Iterable[Piece]) -> dict[Piece, bytes]:
-        """Return the cached nodes among `pieces`."""
+        """Return the contents of the file tree nodes that are stored at `pieces`, if they are cached."""
         found = dict[Piece, bytes]()
         with self._lock:
             for piece in pieces:
@@ -55,7 +55,7 @@ class NodeCache:
         return found
 
     def add(self, texts: Texts) -> None:
-        """Cache nodes, and evict others if necessary."""
+        """Cache the serialized file tree nodes in `texts`, and evict the least recently used ones if necessary."""
         for piece, text in texts.items():
             with self._lock:
                 self.discard(piece)
@@ -65,14 +65,17 @@ class NodeCache:
                     self.discard(next(iter(self._texts)))
 
     def discard(self, piece: Piece) -> None:
-        """Evict a node if it is cached."""
+        """Remove from the cache the file tree node that is stored at `piece`, if it is cached."""
         with self._lock:
             if (text := self._texts.pop(piece, None)) is not None:
                 self._size -= len(text) + ENTRY_BYTES
 
 
 class NodeStore:
-    """Fetches, decrypts and caches the tree nodes of an image or a capture. Used by the event loop or by one thread."""
+    """Fetches, decrypts and caches the file tree nodes of a page image that exists or is being built.
+
+    Use it either from the event loop or from a single thread.
+    """
 
     def __init__(self, read: Read | None = None, decryptor: BlobDecryptor | None = None) -> None:
         """Create a store of file tree nodes that fetches them with `read`, which needs a running event loop.
@@ -87,7 +90,7 @@ class NodeStore:
         self._unpublished: dict[Piece, bytes] = {}
 
     def share_cache(self, earlier: "NodeStore") -> None:
-        """Use the cache of an earlier image, which has most nodes in common with this one."""
+        """Share the cache of file tree nodes with an `earlier` page image's store, since most nodes are the same."""
         self._cache = earlier._cache
 
     def fork(self) -> "NodeStore":
@@ -140,9 +143,10 @@ class NodeStore:
         image.kept.update(await read_pieces(pieces - image.kept.keys(), self._read))
 
     def wait_for(self, lookup: Lookup[T], new: Texts | None = None) -> T:
-        """Run a lookup synchronously in a capture's thread. `new` supplies nodes that the store does not have yet.
+        """Run a file tree lookup synchronously, in the thread that builds a page image, and return its result.
 
-        Raise CaptureFailed while the storage nodes are unreachable.
+        `new` supplies tree nodes that the store does not have yet. Raise CaptureFailed while the storage nodes are
+        unreachable.
         """
         try:
             places = next(lookup)
@@ -168,7 +172,7 @@ class NodeStore:
             self._cache.discard(piece)
 
     def note_published(self) -> None:
-        """Allow the new image's nodes to be evicted, since they can be fetched now that it is published."""
+        """Allow a new page image's file tree nodes to be evicted, because the storage nodes can now supply them."""
         if self._read is not None:
             self._cache.add(self._unpublished)
             self._unpublished = {}

@@ -58,9 +58,9 @@ class StoredBlobs:
         return await asyncio.to_thread(lambda: BackupIndex(self._folder + index, data).list_folders())
 
     async def list_places(self, images: Collection[BackupImage], *, without: Collection[str] = ()) -> set[str]:
-        """Return the names of the objects that `images` reference, skipping the indexes in `without`.
+        """Return the names of the backup objects that `images` reference, directly or through a list of blobs (index).
 
-        For an unreadable index, only its own name is included.
+        The indexes in `without` are skipped. For an unreadable index, only its own name is included.
         """
         places = {place for image in images for place in image.places if place not in without}
         for index in places.intersection(list_indexes(images)):

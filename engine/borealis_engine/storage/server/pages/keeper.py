@@ -1,9 +1,10 @@
 """Reconciles a storage node's blobs in the background: fetches the missing ones and deletes the unneeded ones.
 
-Each pass starts from the current state, so nothing depends on an event that might be missed.
-Invariants: an unresponsive peer never causes a deletion. An image is removed on the leader's instruction or, on a page
-node, because four members do not list it. An unreferenced blob is deleted only after the members' lists have shown that
-this node knows all images. A reassigned blob is deleted once its new nodes have confirmed that they hold it.
+Each pass starts from the current state, so nothing depends on an event that might be missed. Invariants: an
+unresponsive peer never causes a deletion. An image is removed on the leader's instruction or, on a page node, because
+four members do not list it. An unreferenced blob is deleted only after the members' lists of page images have shown
+that this node knows all images. A blob that now belongs on other storage nodes is deleted once those nodes have
+confirmed that they hold it.
 """
 
 import logging

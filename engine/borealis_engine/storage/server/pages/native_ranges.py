@@ -28,6 +28,8 @@ class NativeRanges:
         """Allow the C library to serve further page reads on `stream` for a short time, bypassing Python.
 
         Also cache the `size` of the blob that was just read, which the library needs to read from that blob.
+
+        The permission is for requests to this node's ID, `member`, under the volume configuration's `generation`.
         """
         self._sizes[int(blob[:4], 16) % BLOB_SLOTS] = size
         stream.range_terms = RangeTerms(

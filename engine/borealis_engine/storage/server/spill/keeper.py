@@ -48,7 +48,11 @@ class SpillHost(Protocol):
 
 
 class SpillKeeper:
-    """Manages the leases and disk space of spilled pages. Call `beat` on the event loop, and the rest in threads."""
+    """Manages the disk space of the pages that instances have spilled to this storage node.
+
+    An instance's pages are deleted if it stops renewing its lease on them. Call `beat` on the event loop, and the other
+    methods in threads.
+    """
 
     def __init__(self, shell: SpillHost, store: Store) -> None:
         self.stamp = secrets.randbits(63)  # see `messages.SpillRenewed`
@@ -75,7 +79,7 @@ class SpillKeeper:
         return bool(self._renewed)
 
     def beat(self) -> None:
-        """Start a background cleanup if a lease has expired, or if spilled pages must be evicted to free space."""
+        """Start deleting spilled pages in the background if their instance no longer renews them, or space is short."""
         node = self._shell.node
         self._rate.observe(self._shell.clock.now(), node.durable.flush, is_current=not node.catching_up)
         if not self._renewed or (self._job is not None and not self._job.done()):
@@ -84,7 +88,7 @@ class SpillKeeper:
             self._job = self._thread.submit(isolate_task, self._clean_up, self._shell.fail)
 
     def stop(self) -> None:
-        """Wait for a deletion that is in progress."""
+        """Shut down the thread that deletes spilled pages, waiting for any deletion in progress."""
         self._thread.shutdown()
 
     def renew(self, lease: str) -> None:

@@ -1,4 +1,4 @@
-"""Retention on a simulated writer: it polls the members' page image lists, and sends them a retention plan."""
+"""Retention on a simulated writer: it polls the members' page images, and tells them which images and log to keep."""
 
 from dataclasses import replace
 from typing import Final

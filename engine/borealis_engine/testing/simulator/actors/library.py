@@ -10,7 +10,10 @@ from borealis_engine.volume.core.quorum import covered
 
 
 class Library:
-    """Runs a leader's commits in place of the native library, between `Proposer.lend` and `Proposer.take_back`."""
+    """Simulates the leader's C fast path, which sends appends to the members and counts their acknowledgements.
+
+    It has the leader's state from `Proposer.lend` until `Proposer.take_back`.
+    """
 
     def __init__(self, lent: LentLeader, send: Callable[[MemberId, m.Message], None]) -> None:
         self.end = lent.end
@@ -58,7 +61,10 @@ class Library:
             self._send(id, append)
 
     def acknowledged(self, member: MemberId, ack: m.Ack, generation: int, now: float) -> bool:
-        """Process an acknowledgement. Return True if control must return to the Python core."""
+        """Process a member's acknowledgement of an append, sent under the configuration `generation`.
+
+        Return True if the fast path must hand control back to Python, because that member has not been sent all log.
+        """
         if ack.epoch == self._lent.epoch and (peer := self._peers.get(member)) is not None:
             self._peers[member] = peer._replace(
                 acked=max(peer.acked, ack.flush),

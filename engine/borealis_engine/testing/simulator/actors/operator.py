@@ -70,7 +70,7 @@ class SimulatedOperator:
         self._begin(self._by_id[old].zone, old)
 
     def grow(self) -> None:
-        """Add members until there are six, each as soon as the one before has joined."""
+        """Grow a development cluster's volume to six members, adding each as soon as the one before has joined."""
         if self.config.development:
             if self.config.joining is None and not self.away:
                 self._begin("abc"[len(self.config.members) % 3], MemberId(""))
@@ -95,7 +95,10 @@ class SimulatedOperator:
             self._swap(replace(self._next(), joining=None))
 
     def finish_replacements(self) -> None:
-        """Push the configuration to all actors, and replace all lost members. Called regularly after the faults."""
+        """Distribute the volume's configuration, and replace the lost members one at a time.
+
+        The simulator calls this repeatedly once it has stopped injecting faults.
+        """
         if not self._quiet:
             self._quiet = True
             self._away_until = 0.0
@@ -125,7 +128,10 @@ class SimulatedOperator:
         self._push(self._random.choice(self.reach))
 
     def assign(self, regions: GlobalConfig) -> None:
-        """Set the volume's global database configuration. A change of role increments the generation."""
+        """Set the volume's global database configuration.
+
+        If the region changes between primary and secondary, the volume's generation is incremented.
+        """
         config = replace(self.config, revision=self.config.revision + 1, regions=regions)
         if self.changes_role(self.config, config):
             self._swap(replace(config, generation=Generation(config.generation + 1)))
@@ -144,7 +150,7 @@ class SimulatedOperator:
         return self._world.now < self._away_until
 
     def announce(self) -> None:
-        """Push the configuration to all actors."""
+        """Send the volume's configuration to all simulated storage nodes and instances."""
         self._push(1.0)
 
     @property

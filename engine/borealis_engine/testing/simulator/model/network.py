@@ -36,7 +36,7 @@ class ClientEnd(Protocol):
 
 
 class Network:
-    """The connections between named ends, with their delays and partitions."""
+    """A simulated network: the connections from clients to storage nodes, with their delays and partitions."""
 
     def __init__(self, world: Clockwork) -> None:
         self.world = world

@@ -24,7 +24,11 @@ class GlobalOracle:
         self._starts: dict[tuple[int, str], int] = {}  # of each writer's leadership, by timeline and salt
 
     def stored(self, before: Mandate, mandate: Mandate, *, adopted: bool) -> None:
-        """Check a change in a region's stored mandate, which names the region that may write."""
+        """Check a change in a region's stored mandate, which names the region that may write.
+
+        `adopted` means that the region only learned the mandate from another region, so it is not counted as a new
+        switchover or failover.
+        """
         require(mandate.rank >= before.rank, "the mandate that a region knows never falls", before, mandate)
         self.mandate = max(self.mandate, mandate, key=lambda each: each.rank)
         if adopted or mandate.primary == before.primary:
@@ -53,7 +57,11 @@ class GlobalOracle:
         require(is_prefix, "a secondary's log is a prefix of its source's", source, wal.BASE + len(log))
 
     def discontinuity(self, source: str, log: bytes, *, known: int, diverged: bool) -> None:
-        """Check that a secondary which reports divergence differs from its source's log up to the LSN `known`."""
+        """Check a secondary region's report that its `log` cannot be continued from the region `source`.
+
+        The reported cause must be divergence (`diverged`), a failover must have occurred, and `log` must not be a
+        prefix of the source's log up to the LSN `known`.
+        """
         is_prefix = self.logs[source].startswith(log, 0, known - wal.BASE)
         is_right = diverged and self.failovers > 0 and not is_prefix
         require(is_right, "only a log that a failover has left behind diverges", source, wal.BASE + len(log))

@@ -59,9 +59,9 @@ class Campaign:
     ) -> None:
         """Start an election campaign for the candidate `owner`.
 
-        `known` is the epoch of the previous leader, which is presumed dead; 0 stands for any epoch. `lease` is in
-        seconds. `eager` means that the previous leader is alive and about to resign. The campaign requests only epochs
-        higher than `above`.
+        `known` is the epoch of the previous leader, which is presumed dead; with 0, a leader of any epoch is presumed
+        dead. `lease` is the number of seconds for which members refuse to replace a silent leader. `eager` means that
+        the previous leader is alive and about to resign. The campaign requests only epochs higher than `above`.
         """
         self.stage = CampaignStage.PAUSED
         self.epoch = NOBODY  # the epoch for which promises were asked last

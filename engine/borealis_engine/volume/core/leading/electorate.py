@@ -41,7 +41,10 @@ class Electorate:
 
     @property
     def horizon(self) -> Lsn | None:
-        """The LSN up to which a quorum of streaming members has disk space; None if too few have reported."""
+        """The LSN up to which a write quorum has disk space for log; None if too few members have reported their space.
+
+        Only members that have caught up, and so receive the leader's appends, are counted.
+        """
         ends = [
             covered((peer.upto for peer in peers if peer.upto and peer.stage is PeerStage.STREAMING), len(peers))
             for peers in self._peers

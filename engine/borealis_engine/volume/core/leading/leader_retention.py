@@ -17,7 +17,7 @@ from borealis_engine.volume.core.retention import Retention
 
 
 class LeaderRetention:
-    """Tracks the LSN below which log may be dropped (the retention floor), and sends retention plans to the members."""
+    """Tracks the LSN below which log may be dropped, and tells the members which log and page images to keep."""
 
     __slots__ = ("_emit", "_epoch", "_told", "floor")
 
@@ -39,7 +39,10 @@ class LeaderRetention:
                 peer.stage = PeerStage.PROMISED
 
     def follow(self, plan: Retention, peers: Iterable[Peer]) -> None:
-        """Send a changed retention plan to the streaming members. The others receive it once they have caught up."""
+        """Adopt `plan`, which specifies the log and page images to keep, and send it to the members if it has changed.
+
+        A member that is still catching up receives the plan when it has finished.
+        """
         before, self._told = self._told, plan
         if before is None or _content(before) != _content(plan):
             self.learn_floor(plan.floor, peers)
@@ -48,7 +51,7 @@ class LeaderRetention:
                     self.tell(peer)
 
     def tell(self, peer: Peer) -> None:
-        """Send the latest retention plan to a member that has caught up."""
+        """Tell a member that has caught up which log and page images it must keep."""
         if self._told is not None:
             revision, floor, images = _content(self._told)
             retain = Retain(epoch=self._epoch, stream=peer.stream, revision=revision, floor=floor, images=images)

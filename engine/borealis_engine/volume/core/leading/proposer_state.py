@@ -11,7 +11,10 @@ from borealis_engine.volume.core.leading.rest import find_rest
 
 
 class ProposerState:
-    """The proposer state that the I/O layer may read between two inputs."""
+    """The read-only properties of the state machine of a candidate or leader.
+
+    The networking code may read them whenever the state machine is not processing an event.
+    """
 
     config: VolumeConfig
     _campaign: Campaign
@@ -54,7 +57,10 @@ class ProposerState:
 
     @property
     def horizon(self) -> Lsn | None:
-        """The LSN up to which a quorum of streaming members has disk space; None if too few have reported."""
+        """The LSN up to which a write quorum has disk space for log; None if too few members have reported their space.
+
+        Only members that have caught up, and so receive the leader's appends, are counted.
+        """
         return self._leader.electorate.horizon if self._leader and not self._over else None
 
     @property

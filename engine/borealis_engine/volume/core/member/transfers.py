@@ -1,4 +1,4 @@
-"""The inputs through which a storage node's I/O layer reports transfers of page images and log to the core."""
+"""The methods by which a storage node's state machine is told the results of page image and log transfers."""
 
 from collections.abc import Callable
 
@@ -32,21 +32,30 @@ class Transfers:
         self._trimming = trimming
 
     def pulled(self, token: int, lsn: Lsn, data: bytes, now: float) -> None:
-        """Accept log that was fetched from a peer or from the initial page image. It must arrive in LSN order."""
+        """Accept log that was fetched from a peer or from the initial page image. It must arrive in LSN order.
+
+        `token` identifies the fetch request, and `lsn` is the position at which `data` begins.
+        """
         self._in_service(lambda: self._catch_up.pulled(token, lsn, data, now))
 
     def pull_failed(self, token: int, now: float) -> None:
-        """Record that fetching log from another node was refused or interrupted. The fetch is retried automatically."""
+        """Record that fetching log from another node was refused or interrupted. The fetch is retried automatically.
+
+        `token` identifies the fetch request.
+        """
         self._catch_up.pull_failed(token, now)
 
     def image_arrived(self, image: str, extent: fx.ImageExtent, now: float) -> None:
-        """Record that an image is durable here, after `PullImage` or `StoreImage`."""
+        """Record that an initial page image, fetched by this node or uploaded to it, is durable on its disk.
+
+        `extent` is the LSN range of the log that is embedded in the image.
+        """
         self._images[image] = extent
         self._serving.image_arrived(image)
         self._in_service(lambda: self._catch_up.image_known(now))
 
     def image_lost(self, image: str) -> None:
-        """Record that an image proved to be damaged. It is not served until it has arrived again."""
+        """Record that this node's copy of an initial page image is damaged. It is not served until it is replaced."""
         self._images.pop(image, None)
 
     def image_failed(self, image: str, now: float) -> None:

@@ -97,7 +97,7 @@ def _find_conflict(facts: Facts, declaration: Declaration, wanted: DeclaredDatab
 def _judge_role(facts: Facts, declaration: Declaration, role: DeclaredRole) -> Judged:
     """Assess a DatabaseRole and choose its password.
 
-    While the user's Secret is unusable, the last valid password stays in effect.
+    While the password Secret that the DatabaseRole names is unusable, the last valid password stays in effect.
     """
     name = declaration.secret_name
     live = facts.live("Secret", declaration.secret_name)

@@ -131,7 +131,10 @@ def _check_times(path: Sequence[Certificate], now: float) -> Unusable | None:
 
 
 def _check_strength(leaf: Leaf) -> Unusable | None:
-    """Return why the server's OpenSSL would refuse a certificate of the chain. It ignores the signature of a root."""
+    """Return why the server's OpenSSL would reject a certificate of the chain as too weak or malformed, or None.
+
+    The signature algorithm of a root CA is not checked, because OpenSSL ignores it.
+    """
     for parsed in (each.parsed for each in read_certificates(leaf.chain)):
         try:
             key = parsed.public_key()

@@ -54,7 +54,7 @@ def tls_steps(a: TlsAssessment) -> Iterator[Action]:
 
 
 def _group_issues(a: TlsAssessment) -> Iterator[tuple[str, ...]]:
-    """Yield the roles of the certificates to issue now, as one group for each action.
+    """Yield the certificates to issue now, named by their holders' TLS roles, in groups that are issued together.
 
     A new cluster's certificates form one group. Later, each certificate has its own, so that the API server's rejection
     of one Secret does not block the other certificates.

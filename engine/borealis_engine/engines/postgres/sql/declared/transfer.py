@@ -59,7 +59,10 @@ _TRANSFER_EXTENSIONS: Final = f"""
 
 
 async def transfer_objects(inside: MasterSession, owners: Sequence[str], group: str) -> None:
-    """Transfer to a group all objects of `owners` in the session's database that PostgreSQL lets it own."""
+    """Make the role `group` the owner of the objects that `owners` own in the database of the session `inside`.
+
+    Objects that PostgreSQL does not allow `group` to own are skipped.
+    """
     values = {"owners": list(owners), "group": group}
     for schemas in (True, False):  # first the schemas, in which the group then has the privilege CREATE
         work = partial(_transfer_batch, inside, group)
