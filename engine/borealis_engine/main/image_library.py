@@ -132,7 +132,9 @@ class ImageLibrary:
             raise ImagesUnavailable(f"this clone borrows its pages from {source}: ask a storage node there")
         if (backup := self.members.config.origin_backup) and self.manifests[name].loan.image:
             raise ImagesUnavailable(f"this cluster borrows its pages from {backup.url}: wait until it is independent")
-        holding = start_task(repeat(partial(self.images.list_images, reading=name)), "the pin of an image")
+        holding = start_task(
+            repeat(partial(self.images.list_images, reading=name)), "the renewal of a page image's pin"
+        )
         try:
             yield
         finally:

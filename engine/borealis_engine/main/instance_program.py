@@ -367,7 +367,7 @@ class InstanceProgram(Generic[R]):
             await stack.enter_async_context(serve_probes(surface, host=host))
             await stack.enter_async_context(recording)
             start_housekeeping(stack)
-            stack.callback(start_task(rest_when_idle(observe), "the watch for work").cancel)
+            stack.callback(start_task(rest_when_idle(observe), "the idle detector").cancel)
             return await role.run(stop)
 
     def _complain(self, message: str, status: int) -> int:

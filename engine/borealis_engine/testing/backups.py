@@ -21,7 +21,7 @@ SIZE = 100  # bytes of log between two images
 class FakeBackup:
     """A fake backup of a cluster named `shop`, stored in a local folder.
 
-    Its page image number `n` begins at the LSN `n * SIZE`, and consists of the blobs numbered `n` and `n + 1`.
+    Its page image number `n` consists of the blobs `n` and `n + 1`. Replay from it starts at the LSN `n * SIZE`.
     """
 
     def __init__(self, folder: Path, uid: str = "uid") -> None:

@@ -17,7 +17,10 @@ class Group(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Column:
-    """A column of `kubectl get`; `path` is a JSON path, or empty if `tables` computes the cell."""
+    """A column in the output of `kubectl get`.
+
+    `path` is the JSON path of the field to show. It is empty if the module `machinery.tables` computes the value.
+    """
 
     name: str
     path: str = ""

@@ -5,7 +5,7 @@ This server imports each program once, so that a forked container can run it wit
 
 Each request is one message on standard input, which is a socket. It names the modules to import, or is `-` for a
 command that needs an exec. It carries two descriptors: the container's log, and a stream to the kubelet. On that
-stream, the kubelet sends the command as a line of JSON, and later any requests to stop the container (see `shim`). The
+stream, the kubelet sends the command as a line of JSON, and later any requests to stop the container (see shim.py). The
 shim answers with two lines: its process ID, and finally the container's exit code. A request without descriptors only
 preloads the modules. The server exits when its input is closed.
 """

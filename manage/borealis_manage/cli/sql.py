@@ -134,8 +134,8 @@ def connecting(
         access.reach(client, live, reader=reader, endpoint=endpoint, complain=_complain) as login,
         tempfile.TemporaryDirectory() as folder,
     ):
-        trust = find_trust(client, live, login, Path(folder, "ca.crt"), reader=reader, endpoint=endpoint)
-        named = login.engine is MYSQL and not client.local and access.reaches_services(client)  # see `trust`
+        trust = find_trust(client, live, Path(folder, "ca.crt"), reader=reader, endpoint=endpoint)
+        named = login.engine is MYSQL and not client.local and access.reaches_services(client)  # see trust.py
         host = (endpoint or access.endpoint_name(live, reader=reader)) if named else login.host
         yield replace(login, host=host, database=database or login.database), trust
 
@@ -274,7 +274,7 @@ def say_uri(
     form: Format | None = None,
 ) -> None:
     """Print the URI of a login. If `authority` gives a path for the CA certificate, the URI verifies the server."""
-    trust = find_trust(client, cluster, login, authority, reader=reader, endpoint=endpoint) if authority else None
+    trust = find_trust(client, cluster, authority, reader=reader, endpoint=endpoint) if authority else None
     parts = {"host": login.host, "port": login.port, "username": login.user, "password": login.password}
     _print_uri(trust.uri(login) if trust else login.uri, {**parts, "dbname": login.database}, form)
 

@@ -89,9 +89,7 @@ def _read_capabilities(connection: socket.socket) -> int:
     return int.from_bytes(after_version[13:15], "little")  # behind the session's id, 8 bytes of salt and a filler
 
 
-def find_trust(
-    client: ApiClient, cluster: Mapping[str, Any], login: Login, file: Path, *, reader: bool, endpoint: str = ""
-) -> Trust:
+def find_trust(client: ApiClient, cluster: Mapping[str, Any], file: Path, *, reader: bool, endpoint: str = "") -> Trust:
     """Return the settings for verifying an endpoint's server, and write its CA certificates to `file`.
 
     `endpoint` is a host name. It defaults to the writer endpoint, or with `reader` to the reader endpoint. If the user
@@ -134,7 +132,7 @@ def find_multi_host_uri(client: ApiClient, cluster: Mapping[str, Any], authority
     addresses = [find_address(client, cluster, host) for host in names] if client.local else []
     if authority is None:
         return f"{login.uri_at(addresses or names)}?{options}"
-    certified = find_trust(client, cluster, login, authority, reader=False).certified
+    certified = find_trust(client, cluster, authority, reader=False).certified
     if lacking := [host for host in names if choose_host(host, certified) != host]:
         raise InvalidState(
             f"the certificate of spec.tls.serverSecret lacks {', '.join(lacking)}",

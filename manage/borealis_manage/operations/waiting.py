@@ -87,9 +87,10 @@ class Wait:
                 self.pause(Pending(error.problem))
 
     def read(self, client: ApiClient, path: str, *, deleting: bool = False) -> Object:
-        """Return the object at `path`. Raise Superseded if it was deleted, even if it has been recreated.
+        """Fetch and return the Kubernetes object that is being waited for, from the API path `path`.
 
-        An object with a deletionTimestamp also counts as deleted, unless the caller expects that and sets `deleting`.
+        Raise Superseded if the object is gone, or was recreated during this wait (its UID has changed). Also raise it
+        if the object is being deleted (it has a deletionTimestamp), unless `deleting` is true.
         """
         found = self.find(client, path)
         if (

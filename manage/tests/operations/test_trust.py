@@ -98,7 +98,7 @@ def test_the_machines_roots_count_only_for_a_certificate_without_its_own(
         data = {key: base64.b64encode(value) for key, value in {"ca.crt": b"ours\n", **values}.items()}
         client = SimpleNamespace(find=lambda _: {"data": data})
         cluster = {"metadata": {"name": "q", "namespace": "s"}}
-        trust = find_trust(client, cluster, LOGIN, tmp_path / "ca.crt", reader=True)
+        trust = find_trust(client, cluster, tmp_path / "ca.crt", reader=True)
         return trust.host, trust.authority.read_text()
 
     monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "roots"))
@@ -116,7 +116,7 @@ def test_openssl_verifies_by_an_intermediate_ca_and_a_root_needs_no_mark(tmp_pat
 
     def verifies(authorities: bytes) -> bool:
         client = SimpleNamespace(find=lambda _: {"data": {"ca.crt": base64.b64encode(authorities)}})
-        find_trust(client, {"metadata": {"name": "q", "namespace": "s"}}, LOGIN, file, reader=False)
+        find_trust(client, {"metadata": {"name": "q", "namespace": "s"}}, file, reader=False)
         command = ["openssl", "verify", "-purpose", "sslserver", "-CAfile", file, ours / "leaf.crt"]
         return subprocess.run(command, capture_output=True, check=False).returncode == 0
 

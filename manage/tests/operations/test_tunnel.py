@@ -193,9 +193,8 @@ def test_a_port_that_is_taken_is_named(client):
 
 
 def test_without_the_clusters_ca_there_is_no_connection(client, tmp_path):
-    login = access.find_login(client, CLUSTER, reader=False)
     with pytest.raises(CommandError, match=r"shop-server-ca has no ca\.crt"):
-        find_trust(client, CLUSTER, login, tmp_path / "ca.crt", reader=False)
+        find_trust(client, CLUSTER, tmp_path / "ca.crt", reader=False)
 
 
 def test_a_caller_may_learn_at_once_why_a_connection_cannot_begin(client, kubernetes):

@@ -241,7 +241,7 @@ class PostgresServer:
                 environment = {**environment, **lasting.library.environment}
             await self._stack.enter_async_context(wal.serve())
             self._spawn(arguments, {**environment, **wal.environment}, pass_on)
-            self._watches.append(start_task(wal.run(), "the watch over pg_wal"))
+            self._watches.append(start_task(wal.run(), "the pg_wal monitor"))
             await _await_session(self, self._data, self._consistent, while_closed)
             self.slots.lasting = lasting if lasting and lasting.library.is_preloaded else None
         except ServerDied as error:
@@ -250,7 +250,7 @@ class PostgresServer:
             if _give_up_if_lacking(self):
                 raise AttachFailed(self.feed.records.gone) from error
             raise StartFailed(str(error), crash.text or "; ".join(tuple(tail))) from error
-        self._watches.append(start_task(self.slots.keep_bounded(), "the watch over replication slots"))
+        self._watches.append(start_task(self.slots.keep_bounded(), "the replication slot monitor"))
 
     async def stop(self, grace: float = STOP_GRACE_S) -> None:
         """Stop PostgreSQL by an immediate shutdown."""

@@ -119,7 +119,7 @@ class PostgresConfiguration(ServerConfiguration):
     library: str = ""  # a list; these are preloaded before those of the user's shared_preload_libraries
     urgent: bool = False  # a promotion is pending, so replay cancels conflicting queries immediately
     draining: bool = False  # as `read_only`, while consumers of slots confirm the last commits before an upgrade
-    log_limit: int = DEFAULT_LOG_LIMIT  # bytes of log since the last checkpoint, at most; see `checkpoints`
+    log_limit: int = DEFAULT_LOG_LIMIT  # bytes of log since the last checkpoint, at most; see checkpoints.py
     limits: Mapping[str, int] | None = None  # with which the server was started; None: the wanted ones
     is_hot: bool = True  # False: it admits no session before its promotion, so its limits may be below the log's
 

@@ -140,7 +140,7 @@ class DamageRepair:
                 await replica.cache.discard(page.path, page.offset // PAGE, page.size // PAGE)
         lasting = await asyncio.to_thread(confirm, damaged) if damaged else {}
         for page in damaged.keys() - lasting.keys():
-            log.info("%s, and was replaced by its copy from the storage nodes", _describe(page))
+            log.info("%s on the local disk; repaired it by fetching the page from the storage nodes", _describe(page))
         self._counted.intersection_update(lasting)
         return {page: finding for page, finding in lasting.items() if page.harm is not Harm.NONE}
 

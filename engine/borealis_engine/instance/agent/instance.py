@@ -403,12 +403,13 @@ class Instance:
         self._libraries.check_loaded()
 
     async def _while_closed(self, replica: Replica, reason: str) -> None:
-        """Handle a server that does not accept connections yet: if this instance is elected, promote it without SQL.
+        """Handle a standby that does not accept connections yet. Promote it if this instance was elected the writer.
 
-        Such a server waits for log from the old writer, which is dead, so it would never open by itself.
+        The promotion uses no SQL session: the standby needs more log from the failed writer before it accepts
+        connections, and that log will never come.
 
-        `reason` says why the server accepts no connections. Raise StandbyClosed if the instance has to be elected
-        first.
+        `reason` says why the server accepts no connections. Raise StandbyClosed if this instance is to become the
+        writer, but has not been elected yet.
         """
         leadership = self._leadership
         server = replica.server

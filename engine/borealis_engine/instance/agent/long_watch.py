@@ -39,7 +39,7 @@ class LongWatch:
         if not (is_free and records.is_watched) or records.followed is None or time.monotonic() < self._retry_at:
             return False
         event = next_event()
-        self._asking = start_task(self._ask_until(event, records.followed), "the watch over the writer")
+        self._asking = start_task(self._ask_until(event, records.followed), "the writer failure detector")
         ends: set[asyncio.Future[Any]] = {self._asking, event}
         try:
             await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)

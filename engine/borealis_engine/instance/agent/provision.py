@@ -86,7 +86,7 @@ class Provision:
             self.fault = ""
             self._on_change()
             watches = {
-                "the care of master user and extensions": self._keep(provisioner, spec),
+                "the maintenance of the master user and extensions": self._keep(provisioner, spec),
                 "the check of collations": provisioner.watch_collations(spec, self._note_collations),
                 "the search for tables without a key": provisioner.watch_keyless(self._note_keyless),
             }

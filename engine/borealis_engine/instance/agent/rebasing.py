@@ -1,11 +1,11 @@
 """Switches a running instance to newer page images, which frees its spilled pages and its older image (decision 129).
 
 Each switch starts recording which pages are written, waits for the transactions running at that moment, waits for an
-image that begins after they ended, and makes that image the disk cache's source of missing pages. An instance whose
-data fits its disk does nothing.
+image whose replay starts after they ended, and makes that image the disk cache's source of missing pages. An instance
+whose data fits its disk does nothing.
 
-Invariant: an image is used only if it lies in the replica's own history, begins at or after the position at which those
-transactions had ended, and ends at or before the replica's present position.
+Invariant: an image is used only if it lies in the replica's own history, its replay starts at or after the position at
+which those transactions had ended, and it becomes consistent at or before the replica's present position.
 """
 
 import logging
@@ -125,7 +125,7 @@ class Rebasing:
         return seen.position
 
     async def _await_image(self, earliest: Lsn) -> LaterImage:
-        """Wait for an image that begins at or after `earliest`."""
+        """Wait for a page image whose replay starts at or after the LSN `earliest`."""
         while True:
             await self._wait()
             if time.monotonic() >= self._rest_until:

@@ -48,7 +48,7 @@ class RecoveryPoint:
         """Enforce the RPO limit whenever one is configured, until cancelled."""
         while True:
             if self._find_bound() is not None:
-                listening = start_task(self._listen(), "the watch over the secondaries")
+                listening = start_task(self._listen(), "the secondary cluster monitor")
                 try:
                     await self._keep_bound()
                 finally:

@@ -150,7 +150,7 @@ class Succession:
         for member in self._members.config.everyone:
             if member.id in due:
                 polling = self._poll_member(member, question)
-                self._asking[member.id] = start_task(polling, f"the question to {member.name} for a writer")
+                self._asking[member.id] = start_task(polling, f"the poll of {member.name} for the writer's state")
 
     async def _poll_member(self, member: Member, question: PreVote) -> None:
         try:

@@ -66,10 +66,10 @@ class Capture:
 
         Call this before the server starts in `data`, or pass the file times of that moment as `extracted`.
 
-        `base` is the file tree of the image from which `data` was extracted. Without it, the first image is a full one,
-        and pages that are not on the disk are fetched for it. `spool` is a staging directory for blobs, and is emptied.
-        `notes` tracks which pages the server writes, if the server is started with `notes.environment`. Without it,
-        changed files are copied whole.
+        `base` is the file tree of the image from which `data` was extracted. Without it, the first image copies all
+        pages, and pages that are not on the disk are fetched for it. `spool` is a staging directory for blobs, and is
+        emptied. `notes` tracks which pages the server writes, if the server is started with `notes.environment`.
+        Without it, changed files are copied whole.
 
         With `keys`, the images are encrypted, and an unencrypted `base` is ignored. Without `keys`, an encrypted `base`
         raises CaptureFailed.

@@ -152,7 +152,7 @@ class ImageChoice:
         lists = await read()
         if not any(held.manifest == image.name for each in lists.values() for held in each.images):
             raise BlobUnavailable(f"no storage node lists image {image.name[:12]}")
-        pinning = start_task(repeat(read), "the pin of a newer image")
+        pinning = start_task(repeat(read), "the renewal of a newer page image's pin")
         try:
             yield
         finally:
@@ -179,7 +179,7 @@ class ImageChoice:
         self._needs_log = False
 
     def _pin(self, renew: Callable[[], Awaitable[object]]) -> None:
-        self._pinning = start_task(repeat(renew), "the pin of an image")
+        self._pinning = start_task(repeat(renew), "the renewal of a page image's pin")
 
 
 def newest_usable(lists: Iterable[ImageList], history: History, *, without: Collection[str] = ()) -> HeldImage | None:

@@ -18,8 +18,8 @@ class PageFence(Protocol):
     """Determines when a server's local pages may be replaced by those of a newer page image.
 
     Contract: consider a page that the server has not written since some `Activity` was observed. Once the
-    `transactions` of that observation have ended, a page image may replace the page if the image begins at or after
-    the observed `position`, and ends at or before the current position.
+    `transactions` of that observation have ended, a page image may replace the page if replay from the image starts at
+    or after the observed `position`, and reaches consistency at or before the current position.
 
     The coroutines raise ServerDied or StatementFailed.
     """

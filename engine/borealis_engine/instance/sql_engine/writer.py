@@ -107,9 +107,10 @@ class Writer(Protocol):
         """
 
     async def keep_checkpoints(self, members: Members, newest: Callable[[], HeldImage | None]) -> None:
-        """Request checkpoints so that a page image can always begin near the end of the log. Runs until cancelled.
+        """Request checkpoints until cancelled, so that replay from a new page image starts near the end of the log.
 
-        `newest` returns the newest complete image. An engine whose images can begin anywhere just waits.
+        `newest` returns the newest complete image. If the SQL engine can start replay without a checkpoint, this
+        requests none and only waits to be cancelled.
         """
 
     async def watch_writes(self, look: Callable[[RunningWrites], Awaitable[None]], every_s: float) -> None:

@@ -49,9 +49,10 @@ class StoredLogs:
 
     @property
     def retention_days(self) -> dict[str, int]:
-        """Return each log's retention period, as set by the last agent that exported that log.
+        """Return the days for which each exported log is kept, by log name. The last agent to export a log decides.
 
-        A temporary clone exports into the same folder, but its setting counts only if the cluster itself has none.
+        A temporary clone of the cluster exports its logs into the cluster's folder in the object store. The clone's
+        retention period applies only to a log for which the cluster's own agents have recorded none.
         """
         runs = sorted(self.runs, key=lambda run: not run.is_guest)
         return {name: days for run in runs for name, days in run.retention_days.items()}

@@ -133,7 +133,10 @@ class ImageCopier:
 
     async def _copy_held(self, image: StartingImage) -> None:
         """Copy a page image while pinning it on the volume. The log that follows the image is not pinned."""
-        holding = start_task(repeat(partial(self._images.list_images, reading=image.name)), "the pin of a copied image")
+        holding = start_task(
+            repeat(partial(self._images.list_images, reading=image.name)),
+            "the pinning of a page image during its backup",
+        )
         self._choice.release()
         try:
             with track_work(Work.BACKUP):

@@ -145,7 +145,7 @@ class BackupMaker:
         tasks = (
             start_task(self._keep_trying(Part.VERIFICATION, verify, LOOK_S), "the schedule of verifications"),
             start_task(self._keep_trying(Part.FENCE, self._fence, WATCH_S), "the fencing for the final backup"),
-            start_task(self._keep_log(), "the pin of log for the backup"),
+            start_task(self._keep_log(), "the retention of log that is not backed up yet"),
         )
         try:
             await self._keep_trying(Part.LOG, self._make, AGAIN_S)

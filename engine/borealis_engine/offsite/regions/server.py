@@ -76,7 +76,7 @@ class GatewayServer:
             (frames.FILES, self._send_files),
         ):
             app.router.add_get(path, handler)
-        pinning = start_task(self._pin_images(), "the pin of images for other regions")
+        pinning = start_task(self._pin_images(), "the pinning of page images for other regions")
         try:
             async with listening(app, host, port, self._trust, patience_s=HANDSHAKE_S):
                 yield

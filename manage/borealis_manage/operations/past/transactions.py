@@ -185,7 +185,7 @@ def _list_notes(cluster: Object, result: SearchResult, since: str) -> Iterator[s
 
 def _resume(client: ApiClient, cluster: Object) -> None:
     with access.reach(client, cluster) as login, tempfile.TemporaryDirectory() as folder:
-        trust = find_trust(client, cluster, login, Path(folder, "ca.crt"), reader=False)
+        trust = find_trust(client, cluster, Path(folder, "ca.crt"), reader=False)
         with open_session(replace(login, database=login.engine.default_database), trust, lambda notice: None):
             pass  # a connection resumes it
 

@@ -59,7 +59,7 @@ def open_control(client: ApiClient, cluster: Object, instance: str, database: st
 
     endpoint = access.choose_endpoint(cluster, custom="", instance=instance)
     with access.reach(client, cluster, endpoint=endpoint) as login, tempfile.TemporaryDirectory() as folder:
-        trust = find_trust(client, cluster, login, Path(folder, "ca.crt"), reader=False, endpoint=endpoint)
+        trust = find_trust(client, cluster, Path(folder, "ca.crt"), reader=False, endpoint=endpoint)
         inside = replace(login, database=database or login.engine.default_database)
         with open_session(inside, trust, lambda notice: None) as connection:
             control = MysqlSessionControl if login.engine is MYSQL else PostgresSessionControl

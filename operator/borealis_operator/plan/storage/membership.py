@@ -183,7 +183,7 @@ def clear_up(facts: Facts) -> Iterator[Delete]:
     """Delete the pods and PVCs of storage nodes that are no longer members of the volume.
 
     An object is deleted only if its owner and name show that the operator created it, and only once four members use a
-    configuration without that storage node. The PVCs of page nodes are never deleted here: see `page_nodes`.
+    configuration without that storage node. The PVCs of page nodes are never deleted here: see page_nodes.py.
     """
     if facts.volume is None or not facts.volume.config.sealed or not is_adopted(facts, facts.volume.config):
         return

@@ -1,6 +1,6 @@
 """Assess how full the storage nodes are, and whether the database must become read-only.
 
-A volume normally grows long before that (see `growth`). If it cannot, condition `StorageSpace` warns from 80 % and
+A volume normally grows long before that (see growth.py). If it cannot, condition `StorageSpace` warns from 80 % and
 names the fields to change. A full member accepts no log, so the volume becomes read-only while four members can still
 store the writes in flight. Reads, failover and deletion of the cluster keep working.
 """

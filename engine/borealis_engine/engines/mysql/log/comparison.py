@@ -150,7 +150,7 @@ class ReplicaComparison:
         taken = loop.create_future()
         theirs = loop.create_future()
         tables = [Table(*each) for each in check["tables"]]
-        task = start_task(self._compare(tables, count_statements, taken, theirs), "the comparison with the writer")
+        task = start_task(self._compare(tables, count_statements, taken, theirs), "the data comparison with the writer")
         self._checks.append((check["check"], theirs, task))
         await asyncio.wait({taken, task}, return_when=asyncio.FIRST_COMPLETED)
 

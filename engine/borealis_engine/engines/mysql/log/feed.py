@@ -86,7 +86,7 @@ class BinlogFeed:
         self._own_binlog = own_binlog
         self._reapplier.description = render_description(own_binlog)
         await self._connect()
-        self._pump = start_task(self._run(), "the feed of log")
+        self._pump = start_task(self._run(), "the log feed to the database server")
 
     @asynccontextmanager
     async def interrupted(self) -> AsyncIterator[None]:

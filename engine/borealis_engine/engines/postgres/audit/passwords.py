@@ -1,7 +1,8 @@
-"""Removes passwords from whole statements and messages. Pure.
+"""Masks passwords in the SQL statements and server messages that go into the audit log. No I/O.
 
-A successful statement is tokenized by PostgreSQL's rules, and only string constants and comments are masked. So the
-word `password` in a comment cannot hide the code after it. A failed statement may be malformed, so it is truncated.
+A successful statement is tokenized by PostgreSQL's rules, and passwords are masked only within string constants and
+comments. So a user cannot keep SQL out of the audit log by putting the word `password` in a comment before it. A failed
+statement may not tokenize correctly, so it is also cut off at the first place where a password could begin.
 """
 
 import re

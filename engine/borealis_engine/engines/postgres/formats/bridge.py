@@ -56,8 +56,8 @@ def link_landing(page: bytes) -> bytes:
     """Rewrite the WAL page with a major upgrade's checkpoint, so that logical decoding accepts that record.
 
     Decoding arrives from filler segments that stand in for the old version's WAL, and requires an unbroken xl_prev
-    chain. In the volume's WAL, the checkpoint is the tail of a larger record and has no xl_prev (see `checkpoint`). The
-    returned start of the page has a separate no-op record before the checkpoint, and both have a valid xl_prev.
+    chain. In the volume's WAL, the checkpoint is the tail of a larger record and has no xl_prev (see checkpoint.py).
+    The returned start of the page has a separate no-op record before the checkpoint, and both have a valid xl_prev.
     """
     magic, _, timeline, start, _, identifier, segment_size, _ = _PAGE_HEADER.unpack_from(page)
     header = _PAGE_HEADER.pack(magic, _IS_LONG, timeline, start, 0, identifier, segment_size, wal.PAGE)

@@ -1,8 +1,8 @@
-"""The checkpoint policy: checkpoints are frequent enough for a page image to always begin near the end of the WAL.
+"""The checkpoint policy: frequent checkpoints let replay from a new page image start near the end of the WAL.
 
-A page image begins at a checkpoint of the writer. Borealis's preloaded library provides light checkpoints, which write
-no buffers and cost little more than their WAL record. So the agent requests one every few seconds, whether a page image
-follows or not (decision 140).
+Replay from a page image starts at a checkpoint of the writer. Borealis's preloaded library provides light checkpoints,
+which write no buffers and cost little more than their WAL record. So the agent requests one every few seconds, whether
+a page image follows or not (decision 140).
 
 Without that library, each checkpoint writes all dirty buffers. The agent then sets `max_wal_size` according to the
 permitted replay time, so that PostgreSQL starts the checkpoints itself and spreads their writes over time. No I/O.

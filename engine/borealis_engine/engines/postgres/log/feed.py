@@ -214,7 +214,7 @@ class _FeedConnection:
             return
         self._feed.timeline = self._timeline = timeline
         self._sender.start_copy()
-        self._pump = start_task(self._stream(asked.lsn, timeline), "the feed of log")
+        self._pump = start_task(self._stream(asked.lsn, timeline), "the log feed to the database server")
 
     async def _stream(self, start: Lsn, timeline: Epoch) -> None:
         """Stream WAL from `start` until the timeline ends.

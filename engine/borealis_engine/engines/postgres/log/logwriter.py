@@ -103,7 +103,7 @@ class LogWriter(asyncio.Protocol):
         self._broken = False  # the native library has read the end of the connection; never lent again
         self._timer: asyncio.TimerHandle | None = None
         self._repeated = (start, 0)  # the durable LSN at the last tick, and how many consecutive ticks reported it
-        # The oldest transaction that readers need, or 0; see `standby_feedback`. PostgreSQL is told when it changes
+        # The oldest transaction that readers need, or 0; see standby_feedback.py. PostgreSQL is told when it changes
         self._xmin = self._told_xmin = 0
 
     @property

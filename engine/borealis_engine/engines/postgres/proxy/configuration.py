@@ -89,7 +89,7 @@ def render_files(
         "max_client_conn": settings.max_clients + 1,  # the console counts
         "query_wait_timeout": settings.borrow_timeout_s,
         "server_idle_timeout": UNUSED_S if settings.may_pause else 600,
-        **dict.fromkeys(("log_connections", "log_disconnections", "verbose"), int(audited)),  # see `logins`
+        **dict.fromkeys(("log_connections", "log_disconnections", "verbose"), int(audited)),  # see logins.py
     }
     lines = ["[databases]", f"* = host={writer or NOWHERE} port={POSTGRESQL.port}", "[peers]"]
     lines += (f"{_number_peer(peer)} = host={peer} port={POSTGRESQL.port}" for peer in settings.peers)

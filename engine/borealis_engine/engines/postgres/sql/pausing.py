@@ -88,7 +88,10 @@ async def _find_blocker(connection: Session) -> str:
 
 
 async def _vacuum(connection: Session, table: str, option: str) -> None:
-    """Vacuum a table, unless a prepared transaction has locked it, or one of its expressions fails."""
+    """Run VACUUM with `option` on a table. Skip the table if it is locked, for example by a prepared transaction.
+
+    An error, such as one from evaluating an index expression, is only logged, unless the connection is lost.
+    """
     try:
         # regclass has already quoted the name
         await connection.execute(sql.SQL(f"vacuum (skip_locked, {option}) {{}}").format(sql.SQL(table)))

@@ -74,7 +74,7 @@ class ImagePace:
     def is_demanded(self, redo: Lsn, imaged: Lsn) -> bool:
         """Return whether a starting instance is waiting for a new page image, and replay is far enough to make it.
 
-        `redo` and `imaged` are the LSNs at which the newest existing page image begins and ends.
+        Replay from the newest existing page image starts at the LSN `redo`, and reaches consistency at `imaged`.
         """
         is_reached = self._replayed >= self.wanted or not self._advances  # the position may lie inside a record
         return self.wanted > imaged and is_reached and self.measure_saving(redo) > 0

@@ -257,9 +257,9 @@ class Imaging:
         """Handle the result of the background task that published a page image.
 
         If the storage nodes have lost blobs that the image references, no instance can start any more, and this data
-        directory may hold the last copy of those pages. So the next image is a full one instead of an incremental one.
+        directory may hold the last copy of those pages. So the next image copies all pages, not only the changed ones.
 
-        The full image can fail too, if the directory never fetched some of the lost pages. If another materializer has
+        That next image can fail too, if the directory never fetched some of the lost pages. If another materializer has
         published an image meanwhile, the old blobs were merely garbage-collected. In that case raise DirectorySpent, so
         that this materializer restarts from that image.
         """
@@ -276,7 +276,7 @@ class Imaging:
             if self._lost and self.newest is not None and self.newest.manifest != self._own:
                 raise DirectorySpent(f"{error}; it restarts from the page image of another materializer") from error
             self._lost = True
-            log.error("could not publish an incremental page image, will make a full one: %s", error)
+            log.error("could not publish an incremental page image, will copy all pages for the next: %s", error)
             self._capture = await self._in_thread(self._capture.renew)
 
     async def learn_newest(self) -> None:
@@ -377,7 +377,7 @@ class Imaging:
         """Capture a page image, and verify it against the data directory if a verification is due.
 
         A difference means that write tracking missed a change, in this image or in an earlier one that it builds on.
-        The directory is authoritative, so a full image is then captured instead.
+        The directory is authoritative, so the image is then captured again, with a new copy of every page.
         """
         captured = await self._capture_once(point)
         is_postponed = self.pace.wanted and not self._comparison.is_overdue  # a start waits for this image

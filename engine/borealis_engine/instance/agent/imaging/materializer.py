@@ -165,7 +165,7 @@ class Materializer:
 
     async def run(self, stopping: asyncio.Event) -> bool:
         """Make page images, and the backup if one is configured. Return False if the process must be restarted."""
-        tasks = [start_task(self._snapshots.run(lambda: self._state.fit), "the watch for Snapshots")]
+        tasks = [start_task(self._snapshots.run(lambda: self._state.fit), "the Snapshot request monitor")]
         try:
             if self.backup is None:
                 return await Supervisor(self).run(stopping)

@@ -27,8 +27,8 @@ CLAIM_SHARE: Final = 1 / 4
 def choose_pins(images: Sequence[HeldImage], needed: Lsn, *, durable: Lsn, most: float) -> tuple[str, ...]:
     """Return the page images to pin so that the volume retains the log from the LSN `needed` on.
 
-    If no image begins that early, the oldest ones are chosen. An image is left out if pinning it would retain more than
-    `most` bytes of log below the durable LSN, `durable`.
+    If no image's replay starts that early, the oldest images are chosen. An image is left out if pinning it would
+    retain more than `most` bytes of log below the durable LSN, `durable`.
     """
     ordered = sorted(images, key=by_age)
     first = max((index for index, image in enumerate(ordered) if image.redo <= needed), default=0)

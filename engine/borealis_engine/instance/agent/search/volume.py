@@ -54,7 +54,7 @@ class SearchedVolume:
                 held = sorted(find_attachable(lists), key=by_age)
                 if held:
                     pin = partial(self._images.list_images, using=held[0].manifest)
-                    self._pinning = start_task(repeat(pin), "the pin of an image")
+                    self._pinning = start_task(repeat(pin), "the renewal of a page image's pin")
                 self.history, durable = await self._find_end()
         except TimeoutError as error:
             raise FeedBroken("too few storage nodes answer") from error

@@ -112,7 +112,7 @@ class AutoPause:
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
         """Accept client connections and measure the load for the duration of the block."""
-        listening = start_task(self.listener.run(), "the port for clients")
+        listening = start_task(self.listener.run(), "the client listener")
         measuring = start_task(self._measure(), "the measurement of the load")
         try:
             yield

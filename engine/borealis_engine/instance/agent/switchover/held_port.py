@@ -61,7 +61,7 @@ class HeldPort:
         """
         began = self._arrived_at = time.monotonic()
         accepting = [
-            start_task(self._accept(each, writer, admission), "the port for clients") for each in self._listeners
+            start_task(self._accept(each, writer, admission), "the client listener") for each in self._listeners
         ]
         try:
             while (left_s := min(self._arrived_at + QUIET_S, began + LAG_S) - time.monotonic()) > 0:  # noqa: ASYNC110

@@ -157,11 +157,11 @@ class Resignation:
             lost = await_peer(successor, self._tls, _takes_no_clients, seconds=HOLD_S)
             await race(
                 start_task(self._relay_admitted(port, successor, writing), "the relay of new connections"),
-                start_task(lost, "the watch over the next writer"),  # this instance may have to replace it
+                start_task(lost, "the monitor of the next writer"),  # this instance may have to replace it
             )
         finally:
             self._free_port()
-        self._last_relays.add(ending := start_task(port.end_relays(RELAYED_S), "the relayed sessions"))
+        self._last_relays.add(ending := start_task(port.end_relays(RELAYED_S), "the closing of relayed sessions"))
         ending.add_done_callback(self._last_relays.discard)
         return True
 

@@ -260,7 +260,7 @@ async def sparing_disk(folder: Path) -> AsyncIterator[None]:
             await asyncio.sleep(LOOK_S)
         limit.reschedule(0)
 
-    watching = start_task(watch(), "the watch over the disk during a backtrack")
+    watching = start_task(watch(), "the disk space monitor of a backtrack")
     try:
         async with asyncio.timeout(None) as limit:
             yield

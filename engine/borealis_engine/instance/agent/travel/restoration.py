@@ -214,7 +214,7 @@ async def recover_point(
             configuration=ServerConfiguration(purpose=Purpose.RECOVERY, leniency=leniency, floor=floor),
             on_progress=partial(_tell_reading, tell),
         )
-        watching = start_task(_watch_activity(replica, scratch / "spool"), "the watch over a restore")
+        watching = start_task(_watch_activity(replica, scratch / "spool"), "the restore progress monitor")
         try:
             for folder in (beside.run, scratch):
                 make_private(folder, setup.account)

@@ -199,7 +199,7 @@ class PageCache:
         self.spilled.is_writer = is_writer
         self.faults.await_space = self._keeper.await_space
         self._keeping = start_task(self._keeper.run(), "the eviction of pages")
-        watching = start_task(halt_after_loss(), "the watch for lost pages")
+        watching = start_task(halt_after_loss(), "the detection of lost spilled pages")
         try:
             async with self.faults.serve(), answer_space_requests(self._files.map.space_socket, self._keeper.admit):
                 yield

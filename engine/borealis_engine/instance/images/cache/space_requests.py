@@ -49,7 +49,7 @@ async def answer_space_requests(path: Path, admit: Admit) -> AsyncIterator[None]
     tasks = set[asyncio.Task[None]]()
 
     def begin(connection: socket.socket) -> None:
-        task = start_task(_answer(connection, admit), "the answers to requests for disk space")
+        task = start_task(_answer(connection, admit), "the handler of disk space requests")
         tasks.add(task)
         task.add_done_callback(tasks.discard)
         task.add_done_callback(lambda _: connection.close())

@@ -241,7 +241,8 @@ class PageFaults:
                 await image.tree.load_metadata()
             except (BlobUnavailable, ManifestMalformed) as error:
                 log.warning(
-                    "could not cache the page image's file index, so this server's next image may be a full one: %s",
+                    "could not cache the page image's file tree, "
+                    "so the next image made from this server may have to copy all pages, not only the changed ones: %s",
                     error,
                 )
         async with self.files.lock:
@@ -367,7 +368,7 @@ class PageFaults:
         """
         if self._serving and not self.error:
             self.error = error
-            task = start_task(self._probe(retry), "the probe for missing pages")
+            task = start_task(self._probe(retry), "the retry of a failed page fetch")
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
 

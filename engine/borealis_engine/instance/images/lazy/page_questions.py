@@ -68,7 +68,7 @@ class PageQuestions:
         await stop_tasks(*self._tasks)
 
     def _begin(self, connection: socket.socket) -> None:
-        task = start_task(self._converse(connection), "the answers to requests for pages")
+        task = start_task(self._converse(connection), "the handler of page requests")
         task.add_done_callback(lambda _: connection.close())
         self._watch(task)
 
@@ -97,7 +97,7 @@ class PageQuestions:
                     continue
                 wanted = ahead.widen(inode, first, count)
                 if ahead.is_scanning and (next_extents is None or next_extents.done()):
-                    next_extents = start_task(self._read_ahead(file, first + wanted), "the reading of pages ahead")
+                    next_extents = start_task(self._read_ahead(file, first + wanted), "the page read-ahead")
                     self._watch(next_extents)
                 answer = await self._answer(kind, file, first, count, wanted)
                 if len(answer) > ANSWER.size:  # only these pages were read, so a scan continues right behind them

@@ -41,7 +41,7 @@ class FileTree(ABC):
 
     @abstractmethod
     def list_sizes(self) -> Lookup[dict[str, int]]:
-        """Return the sizes of all files in the page image. This reads the image's entire file index."""
+        """Return the sizes of all files in the page image. This reads the image's entire file tree."""
 
     @abstractmethod
     def find_extents(self, keys: Collection[ExtentKey]) -> Lookup[dict[ExtentKey, Extent]]:

@@ -1,4 +1,4 @@
-"""Writes a page image's file index in the older format 1, which is used while any pod cannot read format 2."""
+"""Writes a page image's file tree in the older format 1, which is used while any pod cannot read format 2."""
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping
@@ -52,7 +52,7 @@ class FlatEditor:
     def vacate(self, blobs: frozenset[str]) -> Mapping[str, Collection[int]]:
         """Start compacting `blobs`. Return all extents of the files that have data in them, for rewriting.
 
-        Parts of the file index that are stored in these blobs are rewritten by `finish`.
+        Parts of the file tree that are stored in these blobs are rewritten by `finish`.
         """
         self._emptied = blobs
         paths = (user for user in self._usage.users(blobs) if isinstance(user, str))
@@ -80,7 +80,7 @@ class FlatEditor:
             self._lists.pop(path, None)
 
     def finish(self, directories: frozenset[str]) -> EditedTree:
-        """Write the changed parts of the page image's file index, finish the blob in progress, and return the tree."""
+        """Write the changed parts of the page image's file tree, finish the blob in progress, and return the tree."""
         buckets = self._write_buckets(directories)
         self._blobs.finish()
         names = self._blobs.names
@@ -98,7 +98,7 @@ class FlatEditor:
         return EditedTree(tree=tree, top=top, unused=known - usage.sizes.keys(), written={}, replaced=())
 
     def _count_used(self, tree: FlatTree, paths: Iterable[str]) -> None:
-        """Recount how many bytes of each blob are used by the files in `paths`, and by the file index itself."""
+        """Recount how many bytes of each blob are used by the files in `paths`, and by the file tree itself."""
         for path in paths:
             file = tree.files[path]
             lists = [file.extents] if isinstance(file, LargeFile) else []
@@ -106,7 +106,7 @@ class FlatEditor:
         self._usage.put(None, find_whole(tree.buckets))
 
     def _write_buckets(self, directories: frozenset[str]) -> tuple[Piece, ...]:
-        """Write the file index's hash buckets that have changed, or that are stored in a blob being compacted."""
+        """Write the file tree's hash buckets that have changed, or that are stored in a blob being compacted."""
         last = self._last
         count = choose_buckets(len(self._files), len(last.buckets))
         changed = self._written | (last.files.keys() - self._files.keys()) | (last.directories ^ directories)

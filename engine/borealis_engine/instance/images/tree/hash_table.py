@@ -78,7 +78,10 @@ class HashTable:
         return found
 
     def list_nodes(self, codec: RecordCodec) -> Lookup[list[Piece]]:
-        """Return the locations in blobs of all parts of this hash table: its buckets, and the pages that index them."""
+        """Return the byte ranges of the page image's blobs in which this hash table is stored.
+
+        There is one range for each stored bucket, and one for each index page (a list of bucket locations).
+        """
         buckets = yield from self._find_buckets(codec, range(self.buckets))
         return [*self.index, *buckets.values()]
 

@@ -81,7 +81,7 @@ class FileSection(NamedTuple):
 
 @dataclass(kw_only=True, eq=False)
 class IndexedTree(FileTree):
-    """A page image's file index in format 2, which is read on demand.
+    """A page image's file tree in format 2, which is read on demand.
 
     Only its root, and the entries of the files that a server needs at startup, are loaded in advance.
     """

@@ -238,7 +238,7 @@ class RecordStream:
         If another node reports a higher durable LSN, `followed` counts as lagging, and `_read_until_stalled` leaves it.
         On an idle volume all nodes report the same durable LSN.
         """
-        task = start_task(self._check_for_lag(followed), f"the second opinion on {followed.name}")
+        task = start_task(self._check_for_lag(followed), f"the lag check of storage node {followed.name}")
         self.followed = followed
         try:
             yield

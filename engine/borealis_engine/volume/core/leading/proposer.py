@@ -178,7 +178,7 @@ class Proposer(ProposerState):
     def lend(self) -> LentLeader | None:
         """Hand the leader's state to the C fast path. `take_back` must be called before any other event is processed.
 
-        Return None if the fast path cannot be used now (see `leader_fastpath`).
+        Return None if the fast path cannot be used now (see leader_fastpath.py).
         """
         if self._leader is None or not self._established or self._over or self._effects:
             return None  # these effects must be carried out before anything that the library does

@@ -30,7 +30,7 @@ class Trimming:
         self._mark = mark
         self._readable = readable
         self._floor = NOWHERE  # the highest that a leader has named since the node's start
-        self._replaced = NOWHERE  # where the log of the newest complete image begins
+        self._replaced = NOWHERE  # where replay from the newest complete image starts
 
     def retain(self, floor: Lsn) -> None:
         """Record that the volume needs no log below `floor`, a segment boundary, and drop old log if possible."""
