@@ -3,6 +3,7 @@
 import base64
 import json
 import tarfile
+import threading
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -51,7 +52,9 @@ def secret(local: LocalCluster, name: str) -> dict[str, str]:
 def connect(local: LocalCluster, folder: Path, **changes: str) -> "psycopg.Connection[Any]":
     """Connect as an application in Kubernetes does: by the Service's name, with the Secret's values only."""
     master = secret(local, "quickstart-master")
-    (folder / "ca.crt").write_text(master["ca.crt"])
+    draft = folder / f"ca-{threading.get_ident()}"  # other threads may be reading ca.crt
+    draft.write_text(master["ca.crt"])
+    draft.replace(folder / "ca.crt")
     address = local.client().request("GET", f"{API}/services/quickstart")["spec"]["clusterIP"]
     usual = {
         "host": master["host"],
