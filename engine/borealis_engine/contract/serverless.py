@@ -8,6 +8,9 @@ from borealis_engine.contract.formats import JsonValue
 
 ENV_SERVERLESS: Final = "BOREALIS_SERVERLESS"  # CapacityRange as JSON; the agent then accepts the clients' connections
 PAUSE: Final = "/pause"  # a control path of an instance. PUT PauseOrder -> 202, or 409 if it is no longer idle
+# The proxy sends this to a paused writer's database port, where a connection without data counts as a health probe.
+# No startup packet of PostgreSQL begins with this byte.
+WAKE_UP: Final = b"\xff"
 UNIT_BYTES: Final = 2 << 30  # of memory in one unit of capacity
 UNIT_CPUS: Final = 0.25
 STEP: Final = 0.5  # the capacity increment, and also the minimum capacity of a running instance

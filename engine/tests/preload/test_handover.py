@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 import pytest
+from borealis_engine.engines.postgres.proxy.supervisor import wake_writer
 from borealis_engine.engines.postgres.testing import place
 from borealis_engine.instance.agent.serverless.listener import ClientPort
 from borealis_engine.instance.preload import LIBRARY
@@ -83,3 +84,13 @@ async def test_a_probe_is_no_session_where_clients_speak_first(number: int, rese
             client.sendall(b"x")
             assert await asyncio.to_thread(client.recv, 16) == CLIENT.encode()
         assert len(arrivals) == 1
+
+
+async def test_the_proxy_is_not_taken_for_a_probe(number: int):
+    arrivals = []
+    async with serving(number, arrivals, client_speaks_first=True) as port:
+        port.hold()
+        await wake_writer(HOST, number)
+        await eventually(lambda: arrivals, "the proxy does not resume the instance")
+        port.release()
+        await eventually(lambda: port.idle_since, "the port does not become idle")

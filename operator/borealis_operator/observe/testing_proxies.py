@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, field, replace
 
+from borealis_engine.contract.names import PROTOCOL
 from borealis_engine.contract.proxy import PauseRequest, PauseResult, ProxySettings, ProxyStatus
 
 from borealis_operator.api.errors import AgentDown
@@ -30,7 +31,9 @@ class FakeProxies:
         secrets = [kube.objects.get(("Secret", metadata["namespace"], name), {}) for name in names]
         if uid not in self.statuses:
             digest = next((found.digest for each in secrets if (found := read_proxy_settings(each))), "")
-            status = ProxyStatus(name=metadata["name"], ready=not self.fault, fault=self.fault, settings=digest)
+            status = ProxyStatus(
+                name=metadata["name"], ready=not self.fault, fault=self.fault, settings=digest, protocol=PROTOCOL
+            )
             self.statuses[uid] = status
             remount = True
         if remount:

@@ -10,10 +10,12 @@ from typing import Final, NamedTuple
 from borealis_engine.contract.dbcluster.phases import Phase
 from borealis_engine.contract.serverless import PausedWriter, PauseOrder, PauseState, ServerlessStatus
 from borealis_engine.contract.status import InstanceStatus, Role
+from borealis_engine.contract.versions import Level
 
 from borealis_operator.api.pods.serverless import FIELD, Serverless
 from borealis_operator.plan.actions import AskPause
 from borealis_operator.plan.assessment import Assessment
+from borealis_operator.plan.compatibility import find_older
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.lifecycle.agenda import Removed
@@ -132,6 +134,8 @@ def _list_unfinished(a: Assessment) -> Iterator[str]:
         yield "certificates are being renewed"
     if any(pod.proxy_status is None or not pod.proxy_status.ready for pod in facts.proxies):
         yield "the proxy is starting"
+    if writer.protocol >= Level.SAFEGUARDS and find_older(facts.proxies, Level.SAFEGUARDS):
+        yield "the proxy of an earlier release could not resume it; apply the pending maintenance"  # it lacks WAKE_UP
     backup = a.instances.backup
     if backup and config:
         has_old_key = config.key_ring and backup.key_version != config.key_ring.version

@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 from borealis_engine.contract.serverless import PauseState
 from borealis_engine.contract.status import Turn
+from borealis_engine.contract.versions import Level
 from borealis_operator.api.errors import NotFound
 from borealis_operator.kube.testing import FakeKube
 
@@ -90,6 +91,15 @@ async def test_a_pause_keeps_the_endpoints_and_gives_resources_back(active: Stag
     assert (value("phase", phase="paused"), value("storage_members_current")) == (1, None)
     live = active.kube.objects["DBCluster", KEY.namespace, KEY.name]
     assert admit({"apiVersion": "borealis.dev/v1alpha1", **live}) == []
+
+
+@pytest.mark.parametrize(("level", "phase"), [(Level.MAJOR_UPGRADE, "available"), (Level.SAFEGUARDS, "paused")])
+async def test_it_pauses_only_behind_a_proxy_that_can_resume_it(stage: Stage, level: Level, phase: str) -> None:
+    await start_cluster(stage, {**SPEC, "proxy": {"enabled": True}})
+    proxies = stage.world.proxies.statuses
+    proxies.update({key: replace(status, protocol=level) for key, status in proxies.items()})
+    await pause(stage)
+    assert stage.status["status"] == phase
 
 
 async def test_a_resume_is_no_failover(paused: Stage) -> None:

@@ -14,6 +14,7 @@ from typing import Final
 from borealis_engine.contract.engines import POSTGRESQL
 from borealis_engine.contract.names import PROTOCOL
 from borealis_engine.contract.proxy import GRACE_S, PauseRequest, PauseResult, ProxyStatus, digest_settings
+from borealis_engine.contract.serverless import WAKE_UP
 from borealis_engine.engines.postgres.proxy.configuration import AUTHORITIES, INI, parse_proxy_settings
 from borealis_engine.engines.postgres.proxy.login_relay import LoginRelay
 from borealis_engine.engines.postgres.proxy.pgbouncer import PgBouncer, PoolUsage, ProxyPlace, run_pgbouncer
@@ -168,7 +169,7 @@ class ProxySupervisor:
             if self.status != before:
                 self._on_change()
             if self._route.paused and self.usage.waiting:
-                await _knock(self._route.paused)
+                await wake_writer(self._route.paused, POSTGRESQL.port)
             held_s = HELD_LOOK_S if self._hold and self._hold.is_planned else LOOK_S
             await _wait(self._due, PAUSED_LOOK_S if self._route.paused else held_s)
 
@@ -284,11 +285,13 @@ class ProxySupervisor:
         log.info("stopping the proxy, disconnecting %d clients", self.usage.clients)
 
 
-async def _knock(address: str) -> None:
+async def wake_writer(address: str, port: int) -> None:
     """Wake a paused serverless writer by connecting to it. The next poll retries if that fails."""
     with suppress(OSError, TimeoutError):
         async with asyncio.timeout(LOOK_S):
-            (await asyncio.open_connection(address, POSTGRESQL.port))[1].close()
+            _, stream = await asyncio.open_connection(address, port)
+            stream.write(WAKE_UP)
+            stream.close()
 
 
 async def _wait(event: asyncio.Event, seconds: float) -> None:

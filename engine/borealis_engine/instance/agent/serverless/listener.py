@@ -16,6 +16,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final
 
+from borealis_engine.contract.serverless import WAKE_UP
 from borealis_engine.instance.sql_engine.setup import InstanceSetup
 from borealis_engine.service.grid import sleep_on_grid
 from borealis_engine.service.host.connections import list_clients
@@ -92,7 +93,7 @@ class ClientPort:
             try:
                 client, _ = await asyncio.get_running_loop().sock_accept(port)
                 with client:
-                    if not (self._client_speaks_first and _has_ended(client)):
+                    if not (self._client_speaks_first and _peek(client) == b""):
                         await self._admit(client, port)
             except OSError as error:
                 log.warning("could not accept a client connection: %s", error)
@@ -106,7 +107,8 @@ class ClientPort:
         self._on_arrival()
         await self._released.wait()
         if resets == self._resets:
-            await _hand_over(client, self._inbox)
+            if _peek(client) != WAKE_UP:  # the server would log an invalid startup packet
+                await _hand_over(client, self._inbox)
             return
         with suppress(BlockingIOError):
             while True:
@@ -132,14 +134,14 @@ def _listen(address: str, port: int) -> socket.socket:
     return made
 
 
-def _has_ended(client: socket.socket) -> bool:
-    """Return whether the peer has closed or reset a connection without sending a byte."""
+def _peek(client: socket.socket) -> bytes | None:
+    """Return the client's first byte; b"" if it has disconnected without sending one, and None if it still may."""
     try:
-        return not client.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT)
+        return client.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT)
     except BlockingIOError:
-        return False
+        return None
     except ConnectionError:
-        return True
+        return b""
 
 
 async def _hand_over(client: socket.socket, inbox: Path) -> None:
