@@ -77,6 +77,15 @@ def test_the_first_connections_resume_it_and_the_server_sees_their_address(shop:
     )
 
 
+def test_local_up_accepts_a_paused_cluster(shop: LocalCluster):
+    await_pause(shop)
+    shop.borealis("local", "up")
+    await_pause(shop)
+    shop.borealis("local", "down")
+    shop.borealis("local", "up")
+    assert shop.ask("select pg_is_in_recovery()") == [False]
+
+
 def test_an_unlogged_table_with_rows_keeps_it_active(shop: LocalCluster):
     shop.ask("create unlogged table cache as select 1 id")
     await_pause(shop, "Blocked")

@@ -233,6 +233,11 @@ def is_available(cluster: Mapping[str, Any]) -> bool:
     return is_observed(cluster) and status.phase == Phase.AVAILABLE and complete
 
 
+def is_paused(cluster: Mapping[str, Any]) -> bool:
+    """Return whether a serverless cluster is paused with its current spec. The next connection resumes it."""
+    return is_observed(cluster) and phase_of(cluster) == Phase.PAUSED
+
+
 def is_ready(obj: Mapping[str, Any]) -> bool:
     """Return whether condition Ready of a pod or a DBCluster is True."""
     return read_condition(obj, ConditionType.READY).is_true

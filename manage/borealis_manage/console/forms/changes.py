@@ -127,7 +127,9 @@ def _judge_settings(visit: Visit, _: Ticket) -> Verdict:
         return DONE
     if (parameters := status.condition(ConditionType.PARAMETERS_APPLIED)).reason == "Pending":
         return Pending(parameters.message)
-    return DONE if clusters.is_available(cluster) else Pending(creation.describe_wait(cluster))
+    if clusters.is_available(cluster) or clusters.is_paused(cluster):
+        return DONE
+    return Pending(creation.describe_wait(cluster))
 
 
 def _conclude_settings(visit: Visit, _: Ticket) -> str:

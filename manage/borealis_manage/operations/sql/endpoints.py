@@ -30,8 +30,9 @@ def is_usable(client: ApiClient, cluster: Mapping[str, Any], *, needs_materializ
 
     The status alone is not enough, because it can be stale after a restart, when the former writer comes back at the
     same address as a reader. In a secondary region, which has no writer, the login must reach a reader instead.
+    A paused cluster counts as available, and the login resumes it.
     """
-    if not clusters.is_available(cluster):
+    if not (clusters.is_available(cluster) or clusters.is_paused(cluster)):
         return False
     metadata = cluster["metadata"]
     query = urlencode({"labelSelector": f"borealis.dev/cluster={metadata['name']}"})
