@@ -47,9 +47,16 @@ def compute_checksum(version: int) -> str:
 
 
 def assert_secondary_has(both: GlobalDatabase, version: int) -> None:
+    def check_rows() -> bool:
+        try:
+            assert secondary.local.ask(CHECKSUM, reader=True) == [compute_checksum(version)]
+        except psycopg.errors.SerializationFailure:  # a standby that lags cancels a scan to replay the primary's vacuum
+            return False
+        return True
+
     secondary = both.secondary
     secondary.local.until(lambda: secondary.peek("table progress") == [version], "the secondary lags", every=1)
-    assert secondary.local.ask(CHECKSUM, reader=True) == [compute_checksum(version)]
+    secondary.local.until(check_rows, "replay cancels every query")
 
 
 def test_a_secondary_is_seeded_follows_through_kills_and_takes_over(both: GlobalDatabase) -> None:
