@@ -15,7 +15,6 @@ from borealis_engine.contract.versions import Level
 from borealis_operator.api.pods.serverless import FIELD, Serverless
 from borealis_operator.plan.actions import AskPause
 from borealis_operator.plan.assessment import Assessment
-from borealis_operator.plan.compatibility import find_older
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.lifecycle.agenda import Removed
@@ -134,7 +133,8 @@ def _list_unfinished(a: Assessment) -> Iterator[str]:
         yield "certificates are being renewed"
     if any(pod.proxy_status is None or not pod.proxy_status.ready for pod in facts.proxies):
         yield "the proxy is starting"
-    if writer.protocol >= Level.SAFEGUARDS and find_older(facts.proxies, Level.SAFEGUARDS):
+    proxy_levels = [pod.proxy_status.protocol for pod in facts.proxies if pod.proxy_status]
+    if any(level < Level.SAFEGUARDS <= writer.protocol for level in proxy_levels):
         yield "the proxy of an earlier release could not resume it; apply the pending maintenance"  # it lacks WAKE_UP
     backup = a.instances.backup
     if backup and config:
