@@ -47,12 +47,17 @@ CONTENT = (
 )
 
 
+def with_both_series() -> dict[str, str]:
+    """Return the environment of a local mode that has MySQL 8.4 and 9.7."""
+    subprocess.run([PROGRAMS.parent / "tools/prepare", "mysql-9.7"], check=False)  # `find_programs` checks
+    folders = os.pathsep.join(str(find_programs(name)) for name in ("mysql", "mysql-9.7"))
+    return {ENV_MYSQL_BIN: folders}
+
+
 @contextmanager
 def run_application(scratch: Path, spec: Mapping[str, object]) -> Iterator[LocalCluster]:
     """Run an encrypted cluster of MySQL 8.4 with an application's schema, in a local mode that also has 9.7."""
-    subprocess.run([PROGRAMS.parent / "tools/prepare", "mysql-9.7"], check=False)  # `find_programs` checks
-    folders = os.pathsep.join(str(find_programs(name)) for name in ("mysql", "mysql-9.7"))
-    local = LocalCluster(state=scratch / "state", scratch=scratch, name="shop", env={ENV_MYSQL_BIN: folders})
+    local = LocalCluster(state=scratch / "state", scratch=scratch, name="shop", env=with_both_series())
     try:
         start_cluster(local, {"engine": "mysql", "engineVersion": "8.4", "databaseName": "app", **spec}, encrypted=True)
         schema = SHOP.replace("definer = root@localhost", "").replace("engine = MyISAM row_format = fixed", "")
