@@ -42,9 +42,11 @@ class Borealis(RootCommand):
         "report": LateCommand("borealis_manage.cli.report:report"),
         "completion": LateCommand("borealis_manage.cli.completion:completion"),
         "snapshot": LateCommand("borealis_manage.cli.snapshots:app"),
-        "database": LateCommand("borealis_manage.cli.declarations:databases"),
-        "table": LateCommand("borealis_manage.cli.restores:tables"),
-        "role": LateCommand("borealis_manage.cli.declarations:roles"),
+        "database": LateCommand("borealis_manage.cli.declarations:databases", "Create, list and restore databases."),
+        "table": LateCommand("borealis_manage.cli.restores:tables", "Restore tables from an earlier point."),
+        "role": LateCommand(
+            "borealis_manage.cli.declarations:roles", "Create and list roles, and show their credentials."
+        ),
         "maintenance": LateCommand("borealis_manage.cli.maintenance:app"),
         "backup": LateCommand("borealis_manage.cli.backup:app", "List, verify, rewrap and restore backups."),
         "global": LateCommand("borealis_manage.cli.regions.commands:app", "Replicate a cluster to other regions."),
