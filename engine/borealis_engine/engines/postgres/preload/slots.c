@@ -54,11 +54,13 @@ int rename(const char *from, const char *to) {
 
 /* --- rule 2 */
 
-int mkdir(const char *path, mode_t mode) {
+/* AddressSanitizer creates the folder of its reports before it has mapped its shadow memory. */
+__attribute__((no_sanitize_address)) int mkdir(const char *path, mode_t mode) {
   NEXT(mkdir);
+  if (!slot_table) return next(path, mode);
   /* The log writer's slot is created before the proof, on which `serves_user` depends. */
   int is_of_user = behind(path, SLOTS) && strcmp(path, SLOTS "volume.tmp") && serves_user();
-  return slot_table && !are_slots_loaded() && is_of_user ? fail(EROFS) : next(path, mode);
+  return !are_slots_loaded() && is_of_user ? fail(EROFS) : next(path, mode);
 }
 
 DIR *opendir(const char *path) {
