@@ -137,7 +137,7 @@ def test_a_release_has_all_files_and_its_wheel_installs_outside_the_checkout(tmp
     assert len(checked.splitlines()) == len(list(folder.iterdir())) - 1
     named = list_images((folder / "borealis.yaml").read_text())[0]
     images = (folder / "images.txt").read_text().split()
-    assert sorted(images) == sorted(image for key, image in named.items() if key != "8.4")
+    assert sorted(images) == sorted(image for image in named.values() if "engine-mysql" not in image)
     calls = [line.split() for line in docker.with_suffix(".log").read_text().splitlines()]
     built = {}
     parts = {}

@@ -164,11 +164,13 @@ def test_a_misspelt_parameter(trial: Trial) -> None:
 
 
 def test_a_parameter_with_a_bad_value(trial: Trial) -> None:
+    trial.patch("DBCluster", "main", parameters={"work_mem": "5MB"})
+    trial.wait_for_condition("DBCluster", "main", "ParametersApplied", "Applied", "True")
     trial.patch("DBCluster", "main", parameters={"work_mem": "plenty"})
     words = trial.wait_for_condition("DBCluster", "main", "ParametersApplied", "ParameterRefused")
     assert words == (
-        'spec.parameters.work_mem: invalid value for parameter "work_mem": "plenty"; correct or remove it, the other '
-        "parameters are in effect"
+        'spec.parameters.work_mem: invalid value for parameter "work_mem": "plenty" (it remains 5MB); correct or '
+        "remove it, the other parameters are in effect"
     )
     trial.patch("DBCluster", "main", parameters={"work_mem": None})
 

@@ -175,7 +175,7 @@ def test_an_interrupted_command_goes_on_and_follows_until_the_cutover(pair: Pair
         raise KeyboardInterrupt
 
     ask(pair.source, "create trigger log after update on t for each row insert into u values (new.n)")
-    for owner, step in ((ImportRecord, "write_position"), (rows, "_gather")):
+    for owner, step in ((ImportRecord, "write_position"), (rows, "gather_rows")):
         with monkeypatch.context() as patch:
             patch.setattr(owner, step, interrupt)
             assert "run this again" in pair.run(status=130)
