@@ -164,7 +164,7 @@ def test_a_misspelt_parameter(trial: Trial) -> None:
 
 
 def test_a_parameter_with_a_bad_value(trial: Trial) -> None:
-    trial.patch("DBCluster", "main", parameters={"work_mem": "5MB"})
+    trial.patch("DBCluster", "main", parameters={"work_memm": None, "work_mem": "5MB"})
     trial.wait_for_condition("DBCluster", "main", "ParametersApplied", "Applied", "True")
     trial.patch("DBCluster", "main", parameters={"work_mem": "plenty"})
     words = trial.wait_for_condition("DBCluster", "main", "ParametersApplied", "ParameterRefused")
