@@ -42,6 +42,8 @@ TESTS = {  # in engine/tests, by the folder of the library that they exercise
         STACKED,
         "agent/test_agent_failover.py::test_a_writer_is_never_far_ahead_of_the_volume",
         "postgres/preload/test_writer_rules.py",
+        "agent/test_agent_full_volume.py::test_small_disks_on_a_full_volume",
+        "agent/test_agent_back_pressure.py",
         "postgres/log/test_wal_cache.py",
         "postgres/images/test_page_checksums.py",
         "agent/postgres/test_agent_slots.py::"
@@ -103,6 +105,9 @@ def test_the_sanitizers_find_nothing(sanitized: SanitizedEngine, library: str, r
     functions = list(sanitized.list_functions(library))
     missed = [f"{file}:{name}" for file, name, called in functions if not called]
     print(f"{len(missed)} of {len(functions)} functions did not run:", *missed)  # noqa: T201
-    sources = set(re.findall(r"\w+\.c\b", (sanitized.package / library / "build").read_text())) - NO_FUNCTIONS
+    build = (sanitized.package / library / "build").read_text()
+    sources = set(re.findall(r"\w+\.c\b", build)) - NO_FUNCTIONS
+    if "./*.c" in build:
+        sources |= {file.name for file in (sanitized.package / library).glob("*.c")}
     assert sources == {file for file, _, called in functions if called and file.endswith(".c")}
     assert len(missed) < MISSED_SHARE * len(functions)
