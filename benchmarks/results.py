@@ -1,6 +1,6 @@
 """The results file, and the pages that show it. The results are one flat object.
 
-Invariant: the performance page and the README have no figures but those of latest.json and of the report of the
+Invariant: the performance pages and the README have no figures but those of latest.json and of the report of the
 scenarios on kind. A test of the repository compares them.
 """
 
@@ -20,8 +20,11 @@ LATEST: Final = ROOT / "benchmarks/results/latest.json"
 SCENARIOS: Final = ROOT / "e2e/reports/scenarios.json"
 PAGE: Final = ROOT / "docs/reference/performance.md"
 SCALE_PAGE: Final = ROOT / "docs/reference/scale.md"
+RECOVERY_PAGE: Final = ROOT / "docs/reference/recovery-times.md"
 CHART: Final = ROOT / "docs/reference/ratios.svg"
 README: Final = ROOT / "README.md"
+# Parts whose turn is one event, whatever --seconds says
+_OF_EVENTS: Final = ("recovery", "failover", "mysql-failover", "resume", "mysql-resume", "tables", "size", "batch")
 
 
 def write(results: Results, path: Path) -> None:
@@ -40,7 +43,9 @@ def read(path: Path = LATEST) -> Results:
 def describe_part(part: str, size: Size, machine: Results, date: str) -> Results:
     """Return when, on which processor and how a part was measured. The note warns of a quick or disturbed run."""
     note = f"{date}, {machine['machine.processor']}, PostgreSQL {machine['machine.postgresql']}"
-    note += f", {size.count_rounds(part)} rounds of {size.seconds:g} s"
+    note += f", {size.count_rounds(part)} rounds"
+    if part not in _OF_EVENTS:
+        note += f" of {size.seconds:g} s"
     if size.is_quick:
         note += ", **a quick run that is not to be quoted**"
     if (share := float(machine["machine.busy_before"])) > QUIET_BUSY:
@@ -53,10 +58,12 @@ def render_files(results: Results) -> dict[Path, str]:
     scenarios = json.loads(SCENARIOS.read_text())
     blocks = {**tables.render_blocks(results), "scenarios": tables.render_scenarios(scenarios)}
     of_scale = {name: blocks.pop(name) for name in ("growth", "upgrade", "synthetic", "ceilings")}
+    of_recovery = {name: blocks.pop(name) for name in ("recovery", "times", "scenarios")}
     return {
+        RECOVERY_PAGE: fill_blocks(RECOVERY_PAGE.read_text(), of_recovery),
         SCALE_PAGE: fill_blocks(SCALE_PAGE.read_text(), of_scale),
         PAGE: fill_blocks(PAGE.read_text(), blocks),
-        README: fill_blocks(README.read_text(), {"figures": tables.render_headlines(results, scenarios)}),
+        README: fill_blocks(README.read_text(), tables.render_headlines(results, scenarios)),
         CHART: chart.render_ratios(results),
     }
 

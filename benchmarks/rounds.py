@@ -113,6 +113,12 @@ def is_inconclusive(results: Results, key: str) -> bool:
     return float(results[f"{key}.control"]) > MOST_CONTROL
 
 
+def is_far_outside_control(results: Results, key: str) -> bool:
+    """Return whether one side would win every round, even if both sides' figures were off by the whole control."""
+    margin = float(results[f"{key}.control"]) ** 2
+    return float(results[f"{key}.ratio.min"]) > margin or float(results[f"{key}.ratio.max"]) < 1 / margin
+
+
 def is_noise(results: Results, key: str) -> bool:
     """Return whether a ratio lies within the spread of its control, or its rounds disagree on which side is ahead."""
     ratio, least, most, control = (

@@ -32,6 +32,7 @@ class Size:
     growth_s: float = 300  # of the load under which the volume grows
     scale: int = 86  # of pgbench's tables: ten times the buffers
     busy_scale: int = 100  # of pgbench's tables in the part `busy`
+    recovery_scale: int = 20  # of the wide accounts in the part `recovery`: 2.1 GB
     batch_rows: int = 1_000_000
     tables: int = 10_000
     copies: int = 10  # of the small database of the part `size`, which make up the large one
@@ -51,6 +52,7 @@ SIZES: Final = {
         growth_s=10,
         scale=10,
         busy_scale=10,
+        recovery_scale=1,
         batch_rows=200_000,
         tables=1000,
         copies=2,

@@ -23,8 +23,8 @@ from benchmarks.stock import POSITION
 WITH_BACKTRACK: Final = {"backtrackWindow": 1}
 LIMIT_S: Final = 900.0
 ASK_S: Final = 0.05
-_LAST_MARK: Final = "SELECT max(number) FROM marks"
-_MARK: Final = (
+LAST_MARK: Final = "SELECT max(number) FROM marks"
+MARK: Final = (
     "CREATE TABLE IF NOT EXISTS marks (number int)",
     "INSERT INTO marks SELECT coalesce(max(number), 0) + 1 FROM marks RETURNING number",
 )
@@ -40,8 +40,8 @@ class Moment:
 
 def mark_moment(database: Database) -> Moment:
     """Return the present moment, which lies between two commits that a query can tell apart."""
-    moment = Moment(mark=database.ask(*_MARK), time=render_time(datetime.now(UTC)))
-    database.ask("SELECT pg_sleep(0.01)", *_MARK)
+    moment = Moment(mark=database.ask(*MARK), time=render_time(datetime.now(UTC)))
+    database.ask("SELECT pg_sleep(0.01)", *MARK)
     return moment
 
 
@@ -91,12 +91,18 @@ def time_backtrack(cluster: Cluster, moment: Moment) -> float:
     return seconds
 
 
+def create_clone(cluster: Cluster, moment: Moment, spec: Mapping[str, object]) -> Cluster:
+    """Return a copy-on-write clone as of a moment, with these further fields, once it is available."""
+    source = {"cluster": cluster.name, "mode": "copyOnWrite", "time": moment.time}
+    clone = replace(cluster, name="clone").create({"source": source, **spec})
+    clone.until(lambda: clone.status().get("status") == "available", "the clone does not begin", seconds=LIMIT_S)
+    return clone
+
+
 def time_clone(cluster: Cluster, moment: Moment, spec: Mapping[str, object] | None = None) -> float:
     """Clone a cluster as of a moment, with these further fields, and delete the clone."""
-    source = {"cluster": cluster.name, "mode": "copyOnWrite", "time": moment.time}
     began = time.monotonic()
-    clone = replace(cluster, name="clone").create({"source": source, **(spec or {})})
-    clone.until(lambda: clone.status().get("status") == "available", "the clone does not begin", seconds=LIMIT_S)
+    clone = create_clone(cluster, moment, spec or {})
     seconds = _await_mark(clone, moment) - began
     clone.delete()
     return seconds
@@ -108,7 +114,7 @@ def time_failover(cluster: Cluster) -> float:
     writer = cluster.writer
     began = time.monotonic()
     cluster.kill_server(writer)
-    _await(cluster, lambda: endpoint.ask(*_MARK))
+    _await(cluster, lambda: endpoint.ask(*MARK))
     seconds = time.monotonic() - began
     have_readers(cluster, 0)
     return seconds
@@ -117,9 +123,9 @@ def time_failover(cluster: Cluster) -> float:
 def _await_mark(cluster: Cluster, moment: Moment) -> float:
     """Return when the writer endpoint answers, by the monotonic clock. BenchmarkFailed if the answer is wrong."""
     endpoint = cluster.endpoint
-    _await(cluster, lambda: endpoint.ask(_LAST_MARK))
+    _await(cluster, lambda: endpoint.ask(LAST_MARK))
     answered = time.monotonic()
-    if (found := endpoint.ask(_LAST_MARK)) != moment.mark:
+    if (found := endpoint.ask(LAST_MARK)) != moment.mark:
         raise BenchmarkFailed(f"{cluster.name} has the mark {found} instead of {moment.mark}")
     return answered
 

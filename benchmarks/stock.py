@@ -33,6 +33,7 @@ Place = Callable[[Path, int], Mapping[str, str]]  # prepares the folder of the n
 Sides = tuple[Side[Database], Side[Database]]  # Borealis, and its peer
 POSITION: Final = "SELECT (pg_current_wal_flush_lsn() - '0/0')::bigint"
 DURABLE: Final = {"fsync": "on", "full_page_writes": "on", "synchronous_standby_names": "ANY 1 (*)"}
+FAST_BACKUP: Final = ("--checkpoint=fast", "--no-manifest", "--no-sync")  # a server syncs its files when it starts
 BOUND: Final = {"fsync": "off", "full_page_writes": "off", "synchronous_standby_names": ""}
 
 
@@ -57,8 +58,8 @@ def streaming(
             if number:
                 _copy(given, folder, servers[0], f"standby{number}")
             else:
-                _initialize(given, folder, **(settings or {}))
-            pids.append(stack.enter_context(_serving(given, folder, server, variables)))
+                initialize(given, folder, **(settings or {}))
+            pids.append(stack.enter_context(serving(given, folder, server, variables)))
             if not number:
                 load(server)
         peer = Side(writer=servers[0], replicas=servers[1:], pids=pids, await_replay=await_replay)
@@ -87,21 +88,21 @@ def time_upgrade(given: Run, later: Run, load: Callable[[Database], None], *, st
         old, *folders = (stack.enter_context(given.folder(f"stock{number}")) for number in range(standbys + 2))
         for folder in (old, *folders):
             make_private(folder, given.account)
-        _initialize(given, old)
-        with _serving(given, old, servers[0], {}):
+        initialize(given, old)
+        with serving(given, old, servers[0], {}):
             load(servers[0])
-            _initialize(later, folders[0])
+            initialize(later, folders[0])
             servers[0].ask("CHECKPOINT")
             began = time.monotonic()
             run([given.binaries.path("pg_ctl"), "stop", "--pgdata=data"], cwd=old, account=given.account)
         words = ["--link", "--no-sync", f"--username={USER}", f"--old-bindir={given.binaries.directory}"]
         words += [f"--old-datadir={old / 'data'}", "--new-datadir=data", "--jobs=2"]
         run([later.binaries.path("pg_upgrade"), *words], cwd=folders[0], account=given.account)
-        stack.enter_context(_serving(later, folders[0], servers[0], {}))
+        stack.enter_context(serving(later, folders[0], servers[0], {}))
         primary_s = time.monotonic() - began
         for number in range(1, standbys + 1):
             _copy(later, folders[number], servers[0], f"standby{number}")
-            stack.enter_context(_serving(later, folders[number], servers[number], {}))
+            stack.enter_context(serving(later, folders[number], servers[number], {}))
         return primary_s, time.monotonic() - began
 
 
@@ -124,7 +125,8 @@ def _configure(peer: Side[Database], settings: Mapping[str, str], sync_state: st
     eventually_sync(lambda: peer.writer.ask(streams), "the standbys do not stream")
 
 
-def _initialize(given: Run, folder: Path, **settings: str) -> None:
+def initialize(given: Run, folder: Path, **settings: str) -> None:
+    """Create the data directory `data` in a folder, with SETTINGS and these further ones."""
     words = ["--auth=trust", f"--username={USER}", "--encoding=UTF8", "--locale=C.UTF-8", "--data-checksums"]
     run([given.binaries.path("initdb"), *words, "--no-sync", "--pgdata=data"], cwd=folder, account=given.account)
     with (folder / "data/postgresql.conf").open("a") as file:
@@ -132,13 +134,15 @@ def _initialize(given: Run, folder: Path, **settings: str) -> None:
 
 
 def _copy(given: Run, folder: Path, primary: Database, name: str) -> None:
-    words = ["--checkpoint=fast", "--no-manifest", "--no-sync", "--write-recovery-conf", "--create-slot"]
+    words = [*FAST_BACKUP, "--write-recovery-conf", "--create-slot"]
     words += [f"--slot={name}", "--pgdata=data", f"--dbname={primary.conninfo}"]
     run([given.binaries.path("pg_basebackup"), *words], cwd=folder, account=given.account)
 
 
 @contextmanager
-def _serving(given: Run, folder: Path, server: Database, variables: Mapping[str, str]) -> Iterator[int]:
+def serving(given: Run, folder: Path, server: Database, variables: Mapping[str, str]) -> Iterator[int]:
+    """Run the server of a folder during the block. Yield the postmaster's process id once it answers."""
+
     def answers() -> bool:
         with suppress(psycopg.OperationalError):
             return bool(server.ask("SELECT true"))

@@ -1,14 +1,22 @@
-"""The tables of the performance page and of the README. What was not measured has no row."""
+"""The tables of the performance pages and of the README. What was not measured has no row."""
 
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
-from benchmarks.rounds import Results, is_inconclusive, is_noise
-from tools.markdown_blocks import join_paragraphs, render_table
+from benchmarks.rounds import Results, is_far_outside_control, is_inconclusive, is_noise
+from tools.markdown_blocks import join_paragraphs, quote_names, render_table
 
 NOISE: Final = "no measurable difference"
 INCONCLUSIVE: Final = "inconclusive"
+EVENTS: Final = {  # a turn is one short event, so a ratio far outside a large control is published too
+    "recovery.failover": "failover (the peer without failure detection)",
+    "recovery.reader": "a new reader",
+    "recovery.clone": "a clone",
+    "recovery.undo": "undoing a `DROP TABLE`",
+}
 COMPARISONS: Final[Mapping[str, tuple[tuple[str, str], Mapping[str, str]]]] = {  # by block: its two sides, and its rows
+    "recovery": (("Borealis, s", "peer, s"), EVENTS),
     "pinned": (("Borealis", "peer"), {
         "pinned.c1": "TPC-B, 1 client: commits a second",
         "pinned.c16": "TPC-B, 16 clients: commits a second",
@@ -78,6 +86,7 @@ COMPARISONS: Final[Mapping[str, tuple[tuple[str, str], Mapping[str, str]]]] = { 
     }),
 }  # fmt: skip
 SENTENCES: Final[Mapping[str, Mapping[str, str]]] = {  # by block: figures that have no peer
+    "recovery": {"recovery.gb": "The database has {} GB."},
     "pinned": {
         "steady.wal_mib": "Five minutes at 500 commits a second write {} MiB of WAL.",
         "steady.growth_mib": "With a backtrack window, all storage nodes together grow by {} MiB.",
@@ -132,45 +141,41 @@ CEILING_PARTS: Final = {
 }
 CEILING_UNITS: Final = {"commits": "commits", "wal_mb": "MB of WAL", "pages": "page reads"}
 HEADLINES: Final = ("pinned.c1", "pinned.c16", "mysql.pinned.c16", "hot_row", "uuid_keys", "batch.rate")
-HEADLINE_TIMES: Final = ("busy.reader.median_s", "busy.backtrack.median_s")
 HEADLINE_FAILOVERS: Final = {  # by the start of the scenario's name
     "The writer's PostgreSQL killed": "the writer's PostgreSQL is killed",
     "The writer's Kubernetes node frozen": "the writer's node is lost (frozen)",
     "The writer's whole zone frozen": "the writer's zone is lost (frozen)",
 }
 _MACHINE: Final = "The machine has {cores} cores and {memory_gib} GiB of memory."
+_POSTGRESQL: Final = re.compile(r", PostgreSQL ([^,]+)")
 
 
 def render_blocks(results: Results) -> dict[str, str]:
-    """Return the generated blocks of the performance page, by name."""
-    blocks = {"times": _render_times(results, TIMES), "upgrade": _render_upgrades(results)}
+    """Return the generated blocks of the performance pages, by name."""
+    blocks = {"times": _render_times(results), "upgrade": _render_upgrades(results)}
     for name, (sides, rows) in COMPARISONS.items():
         table = _render_comparisons(results, sides, rows)
-        sentences = (
-            text.format(_round(results[key])) for key, text in SENTENCES.get(name, {}).items() if key in results
-        )
-        blocks[name] = join_paragraphs((table, " ".join(sentences))) or "Not measured."
+        blocks[name] = _add_sentences(results, name, table)
     return {**blocks, "ceilings": _render_ceilings(results), "machine": _render_machine(results)}
 
 
-def render_headlines(results: Results, scenarios: Iterable[Mapping[str, Any]]) -> str:
-    """Return the tables of the README. Its failovers are those on kind, and its other times those of local mode."""
+def render_headlines(results: Results, scenarios: Iterable[Mapping[str, Any]]) -> dict[str, str]:
+    """Return the generated blocks of the README, by name."""
     titles = {**COMPARISONS["pinned"][1], **COMPARISONS["commits"][1]}
-    rows = (_render_row(results, key, titles[key]) for key in HEADLINES if f"{key}.ratio" in results)
-    times = {title: keys for title, keys in TIMES.items() if keys[0] in HEADLINE_TIMES}
+    rates = (_render_row(results, key, titles[key]) for key in HEADLINES if f"{key}.ratio" in results)
+    events = (_render_row(results, key, title) for key, title in EVENTS.items() if f"{key}.ratio" in results)
+    recovery = render_table(("", "Borealis, s", "peer, s", "ratio"), events)
     failovers = (
         (title, f"{each['seconds']:.1f}", str(each["lost"]))
         for each in sorted(filter(_is_timed, scenarios), key=lambda each: each["seconds"])
         for name, title in HEADLINE_FAILOVERS.items()
         if each["name"].startswith(name)
     )
-    return join_paragraphs(
-        (
-            render_table(("", "Borealis", "peer", "ratio"), rows),
-            render_table(("failover on Kubernetes", "without a commit, s", "lost commits"), failovers),
-            _render_times(results, times),
-        )
-    )
+    return {
+        "recovery": _add_sentences(results, "recovery", recovery),
+        "failovers": render_table(("failover on Kubernetes", "without a commit, s", "lost commits"), failovers),
+        "rates": render_table(("", "Borealis", "peer", "ratio"), rates),
+    }
 
 
 def render_scenarios(scenarios: Iterable[Mapping[str, Any]]) -> str:
@@ -178,6 +183,12 @@ def render_scenarios(scenarios: Iterable[Mapping[str, Any]]) -> str:
     timed = sorted(filter(_is_timed, scenarios), key=lambda each: each["seconds"])
     rows = ((each["name"], f"{each['seconds']:.1f}", str(each["lost"])) for each in timed)
     return render_table(("scenario", "without a commit, s", "lost commits"), rows)
+
+
+def _add_sentences(results: Results, block: str, table: str) -> str:
+    """Return a table, followed by its block's figures that have no peer."""
+    sentences = (text.format(_round(results[key])) for key, text in SENTENCES.get(block, {}).items() if key in results)
+    return join_paragraphs((table, " ".join(sentences))) or "Not measured."
 
 
 def _is_timed(scenario: Mapping[str, Any]) -> bool:
@@ -210,6 +221,8 @@ def _render_bound(results: Results, key: str) -> str:
 
 def _find_doubt(results: Results, key: str) -> str:
     """Return why a ratio is not published; empty if it is."""
+    if key in EVENTS and is_far_outside_control(results, key):
+        return ""
     if is_inconclusive(results, key):
         return INCONCLUSIVE
     return NOISE if is_noise(results, key) else ""
@@ -226,8 +239,8 @@ def _render_ceilings(results: Results) -> str:
     return render_table(("in a second, on one core", *CEILING_UNITS.values()), measured) or "Not measured."
 
 
-def _render_times(results: Results, times: Mapping[str, tuple[str, str]]) -> str:
-    rows = ((title, *(_round(results[key]) for key in keys)) for title, keys in times.items() if keys[0] in results)
+def _render_times(results: Results) -> str:
+    rows = ((title, *(_round(results[key]) for key in keys)) for title, keys in TIMES.items() if keys[0] in results)
     lost = [int(count) for key, count in results.items() if key.endswith(".lost")]
     note = f"Acknowledged commits that the failovers and switchovers lost: {sum(lost)}." if lost else ""
     return join_paragraphs((render_table(("", "median, s", "slowest, s"), rows), note))
@@ -244,12 +257,27 @@ def _render_upgrades(results: Results) -> str:
 
 def _render_machine(results: Results) -> str:
     machine = {key.removeprefix("machine."): value for key, value in results.items()}
-    parts: dict[str, list[str]] = {}
+    groups: dict[tuple[str, str], dict[str, list[str]]] = {}  # the parts, by version and processor, and then by method
     for key, note in results.items():
         if key.startswith("part."):
-            parts.setdefault(str(note), []).append(f"`{key.removeprefix('part.')}`")
-    notes = (f"Measured on {note}: {', '.join(names)}." for note, names in parts.items())
-    return " ".join((_MACHINE.format_map(machine), *notes))
+            processor, version, method = _parse_note(str(note))
+            methods = groups.setdefault((version, processor), {})
+            methods.setdefault(method, []).append(key.removeprefix("part."))
+    newest_first = sorted(groups.items(), reverse=True)
+    rows = ((processor, version, _render_parts(methods)) for (version, processor), methods in newest_first)
+    return join_paragraphs((_MACHINE.format_map(machine), render_table(("CPU", "PostgreSQL", "parts"), rows)))
+
+
+def _parse_note(note: str) -> tuple[str, str, str]:
+    """Return the processor, the version of PostgreSQL, and the rounds with any warnings, from `describe_part`."""
+    before, version, after = _POSTGRESQL.split(note)
+    _date, processor, *method = (before + after).split(", ")
+    return processor, version, ", ".join(method)
+
+
+def _render_parts(methods: Mapping[str, Sequence[str]]) -> str:
+    lists = {method: quote_names(parts) for method, parts in sorted(methods.items())}
+    return "; ".join(f"{names} ({method})" if method else names for method, names in lists.items())
 
 
 def _round(figure: str | float) -> str:

@@ -1,4 +1,4 @@
-"""A measured figure stands in docs/reference/performance.md. Other pages link to it, and agree with it.
+"""A measured figure stands in performance.md or recovery-times.md. Other pages link to it, and agree with it.
 
 A figure is known by its decimal point, beside a unit of time, a rate or "times". Configured values are whole numbers.
 """
@@ -10,14 +10,18 @@ import pytest
 
 from tests.repository import ROOT, texts
 
-PERFORMANCE = Path("docs/reference/performance.md")
+MEASURED = (Path("docs/reference/performance.md"), Path("docs/reference/recovery-times.md"))
 HISTORY = ("CHANGELOG.md", "docs/design/decisions/")
 NUMBER = r"\d+(?:\.\d+)?"
 FIGURE = re.compile(
     rf"(?<![\w.])({NUMBER}(?:(?: to |, | and | or ){NUMBER})*) ?(?:[mµ]?s|seconds|MB/s|tps|times|×|x)(?![\w/])"
 )
 NO_PROSE = re.compile(r"<!-- begin .+?<!-- end .+?-->|```.+?```|`[^`\n]+`", re.DOTALL)
-LINK = re.compile(r"\[([^]]*)\]\([^)]*performance\.md[^)]*\)")
+LINK = re.compile(r"\[([^]]*)\]\([^)]*(?:performance|recovery-times)\.md[^)]*\)")
+
+
+def read_measured():
+    return "\n".join((ROOT / path).read_text(encoding="utf-8") for path in MEASURED)
 
 
 def find_figures(text):
@@ -40,18 +44,18 @@ def find_faults(text, page, *, headlines=False):
 
 
 def test_figures_outside_the_performance_page_link_to_it_and_agree_with_it():
-    page = (ROOT / PERFORMANCE).read_text(encoding="utf-8")
+    page = read_measured()
     faults = [
         f"{path}: {fault}"
         for path, text in texts(".md").items()
-        if path != PERFORMANCE and not str(path).startswith(HISTORY)
+        if path not in MEASURED and not str(path).startswith(HISTORY)
         for fault in find_faults(text, page, headlines=path == Path("README.md"))
     ]
     assert not faults, "write a configured value as a whole number (500 ms):\n" + "\n".join(faults)
 
 
 def test_the_performance_page_has_no_typed_figure():
-    assert find_figures(NO_PROSE.sub("", (ROOT / PERFORMANCE).read_text(encoding="utf-8"))) == []
+    assert find_figures(NO_PROSE.sub("", read_measured())) == []
 
 
 @pytest.mark.parametrize(

@@ -16,6 +16,7 @@ from benchmarks.parts import failover, idle
 from benchmarks.pgbench import PgBenchResult
 from benchmarks.pinning import pinned
 from benchmarks.processes import BenchmarkFailed
+from benchmarks.recovery.events import require_answers
 from benchmarks.rounds import compare, is_noise, percentile
 from benchmarks.run import SIZES
 from benchmarks.sides import Side
@@ -90,6 +91,48 @@ def test_a_comparison_whose_control_stays_large_is_inconclusive():
     found = compare_rates("reads", [900, 900], [100, 116, 100])
     assert f"| {tables.INCONCLUSIVE} |" in tables.render_blocks({**results.read(), **found})["reads"].splitlines()[2]
     assert "<circle" not in chart.render_ratios(found)
+
+
+@pytest.mark.parametrize(
+    ("ours", "theirs", "shown"),
+    [
+        ([2, 2], [8, 12, 8], "**0.20**"),
+        ([50, 50], [8, 12, 8], "**5.00**"),
+        ([5, 5], [8, 12, 8], tables.INCONCLUSIVE),
+        ([1, 1, 9], [8, 12, 8, 12], tables.INCONCLUSIVE),
+        ([10, 10], [10, 11, 10], tables.NOISE),
+    ],
+    ids=["far faster", "far slower", "near the control", "one round is near", "within a small control"],
+)
+def test_the_ratio_of_an_event_is_published_if_it_lies_far_outside_a_large_control(ours, theirs, shown):
+    texts = results.render_files({**results.read(), **compare_rates("recovery.clone", ours, theirs)})
+    for path in (results.RECOVERY_PAGE, results.README):
+        row = next(line for line in texts[path].splitlines() if line.startswith("| a clone |"))
+        assert shown in row
+    readme = texts[results.README]
+    assert readme.index("| a clone |") < readme.index("| failover on Kubernetes") < readme.index("| TPC-B")
+
+
+def test_a_wrong_answer_after_an_event_fails_the_part():
+    database = mock.Mock(ask=lambda _: ["7"])
+    require_answers(database, {"SELECT mark": 7})
+    with pytest.raises(BenchmarkFailed):
+        require_answers(database, {"SELECT mark": 8})
+
+
+def test_the_parts_are_grouped_by_processor_and_version():
+    found = {
+        "machine.cores": 2,
+        "machine.memory_gib": 1,
+        "part.a": "Monday, Z80, PostgreSQL 15.1",
+        "part.b": "Monday, Z80, PostgreSQL 17.1, 3 rounds",
+        "part.c": "Friday, Z80, 3 rounds, PostgreSQL 17.1",
+        "part.d": "Friday, Z80, PostgreSQL 17.1, 5 rounds, **busy**",
+    }
+    assert tables.render_blocks(found)["machine"].splitlines()[4:] == [
+        "| Z80 | 17.1 | `b`, `c` (3 rounds); `d` (5 rounds, **busy**) |",
+        "| Z80 | 15.1 | `a` |",
+    ]
 
 
 def test_the_bound_stands_beside_a_rate():

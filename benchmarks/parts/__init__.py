@@ -18,6 +18,7 @@ from benchmarks.parts import (
     pinned,
     production,
     reading,
+    recovery,
     repair,
     scale,
     scale_image,
@@ -39,6 +40,7 @@ def _alone(part: str, measure: Callable[[Run], Results], seconds: int) -> Entry:
 
 
 _PLAN: Final[Sequence[Entry]] = (
+    _alone("recovery", recovery.measure, 700),
     (("pinned", "steady", "volume-growth", "ceilings"), pinned.measure, 2000),
     (("production", "hot-row", "uuid-keys", "batch", "small-disk"), production.measure, 3500),
     _alone("eight-readers", pinned.measure_eight_readers, 800),
