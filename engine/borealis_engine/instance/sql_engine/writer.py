@@ -149,7 +149,7 @@ class Writer(Protocol):
         """
 
     async def pad_segment(self, size: int) -> None:
-        """Pad the current log segment, of which `size` bytes remain, as `pg_switch_wal` does.
+        """Pad the current log segment, of which `size` bytes remain, so that the log continues in a new one.
 
         Raise ServerDied or StatementFailed if that fails.
         """
