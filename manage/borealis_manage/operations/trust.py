@@ -103,7 +103,9 @@ def find_trust(client: ApiClient, cluster: Mapping[str, Any], file: Path, *, rea
     try:
         file.parent.mkdir(parents=True, exist_ok=True)
         marked = mark_anchors(authority.decode(errors="replace")).encode()
-        file.write_bytes(marked + (_read_system_roots(name) if secret.get("system-roots") else b""))
+        content = marked + (_read_system_roots(name) if secret.get("system-roots") else b"")
+        if not file.is_file() or file.read_bytes() != content:  # a client may be reading the file
+            file.write_bytes(content)
     except OSError as error:
         raise OperationFailed(f"cannot write the cluster's CA to {file}: {error.strerror}") from error
     hosts = secret.get("hosts", b"").decode().splitlines()

@@ -1,6 +1,7 @@
 """How clients verify a database, and how the commands report what is wrong with one."""
 
 import base64
+import os
 import socket
 import subprocess
 import threading
@@ -107,6 +108,17 @@ def test_the_machines_roots_count_only_for_a_certificate_without_its_own(
     (tmp_path / "roots").write_text("public")
     assert find({}) == ("q-ro.s.svc", "ours\n")
     assert find({"hosts": b"db.example", "system-roots": b"true"}) == ("db.example", "ours\npublic")
+
+
+def test_a_current_ca_file_is_not_truncated_under_its_clients(tmp_path: Path) -> None:
+    file = tmp_path / "ca.crt"
+    file.write_bytes(b"ours\n")
+    os.utime(file, (1, 1))
+    client = SimpleNamespace(find=lambda _: {"data": {"ca.crt": base64.b64encode(b"ours\n")}})
+
+    find_trust(client, {"metadata": {"name": "q", "namespace": "s"}}, file, reader=False)
+
+    assert file.stat().st_mtime == 1
 
 
 def test_openssl_verifies_by_an_intermediate_ca_and_a_root_needs_no_mark(tmp_path: Path) -> None:
