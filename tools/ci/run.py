@@ -35,8 +35,6 @@ def say(text: str) -> None:
 
 
 def _name_command(jobs: Sequence[Job]) -> str:
-    if jobs[0].on_kind:
-        return "scenarios on kind"
     return jobs[0].name if len(jobs) == 1 else f"{jobs[0].name} and {len(jobs) - 1} more"
 
 
