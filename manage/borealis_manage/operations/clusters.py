@@ -233,9 +233,10 @@ def is_available(cluster: Mapping[str, Any]) -> bool:
     return is_observed(cluster) and status.phase == Phase.AVAILABLE and complete
 
 
-def is_paused(cluster: Mapping[str, Any]) -> bool:
-    """Return whether a serverless cluster is paused with its current spec. The next connection resumes it."""
-    return is_observed(cluster) and phase_of(cluster) == Phase.PAUSED
+def accepts_connections(cluster: Mapping[str, Any]) -> bool:
+    """Return whether the cluster is available, or paused so that the next connection resumes it."""
+    is_paused = is_observed(cluster) and phase_of(cluster) == Phase.PAUSED
+    return is_paused or is_available(cluster)
 
 
 def is_ready(obj: Mapping[str, Any]) -> bool:

@@ -26,6 +26,7 @@ BACKLOG: Final = 1024  # connections that may wait; the kernel makes further cli
 COUNT_S: Final = 1.0  # polling interval for the sessions, while there are any
 AGAIN_S: Final = 0.1  # seconds after the process has run out of descriptors or memory
 FIRST_BYTE_S: Final = 30  # TCP_DEFER_ACCEPT timeout, for protocols in which the client speaks first
+END_OF_FILE: Final = b""
 SHOWN: Final = 3  # number of client addresses in the status
 
 
@@ -93,7 +94,8 @@ class ClientPort:
             try:
                 client, _ = await asyncio.get_running_loop().sock_accept(port)
                 with client:
-                    if not (self._client_speaks_first and _peek(client) == b""):
+                    is_probe = self._client_speaks_first and _peek(client) == END_OF_FILE
+                    if not is_probe:
                         await self._admit(client, port)
             except OSError as error:
                 log.warning("could not accept a client connection: %s", error)
@@ -135,13 +137,13 @@ def _listen(address: str, port: int) -> socket.socket:
 
 
 def _peek(client: socket.socket) -> bytes | None:
-    """Return the client's first byte; b"" if it has disconnected without sending one, and None if it still may."""
+    """Return the client's first byte, END_OF_FILE if it disconnected without one, or None if none has arrived."""
     try:
         return client.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT)
     except BlockingIOError:
         return None
     except ConnectionError:
-        return b""
+        return END_OF_FILE
 
 
 async def _hand_over(client: socket.socket, inbox: Path) -> None:
