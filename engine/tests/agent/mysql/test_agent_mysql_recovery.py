@@ -84,6 +84,7 @@ async def test_replay_goes_on_by_itself_where_each_row_has_the_outcome_of_the_wr
 
 async def test_a_missing_row_that_no_cascade_explains_stops_replay(pods):
     writer, reader = pods
+    await reader.ready(Role.READER)
     await run_unlogged(writer, "insert into app.t values (7)")
     await ask(writer, SPEC, "delete from t")
     error = (await reader.until(lambda status: status.stranded)).replay_error
