@@ -1,7 +1,7 @@
 """An HTTP server behind an accept limiter, with or without mutual TLS.
 
-Plain HTTP asks for no certificate, so all of its connections stay unauthenticated. The limiter closes each one after
-its timeout, even in the middle of a request, and the client has to connect again.
+Plain HTTP asks for no certificate, so all of its connections stay unauthenticated. The limiter would drop each one after
+its timeout, even in the middle of a request, so the server does not keep them alive after a response.
 """
 
 import asyncio
@@ -48,6 +48,8 @@ async def listening(
     A connection that has not authenticated is closed after `patience_s` seconds. `dropped` is called with the reason
     whenever a connection is dropped.
     """
+    if tls is None:
+        app.on_response_prepare.append(_disable_keep_alive)
     server = _HttpServer(app, tls, patience_s=patience_s, dropped=dropped, probes=probes)
     await server.runner.setup()
     try:
@@ -56,6 +58,11 @@ async def listening(
     finally:
         await server.close()
         await server.runner.cleanup()
+
+
+async def _disable_keep_alive(_: web.Request, response: web.StreamResponse) -> None:
+    response.force_close()
+    response.headers["Connection"] = "close"
 
 
 class _Log(logging.LoggerAdapter[logging.Logger]):

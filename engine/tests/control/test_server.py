@@ -167,6 +167,14 @@ async def exchange(pod: ControlPod, *pieces: bytes) -> bytes:
     return answer
 
 
+@pytest.mark.parametrize("path", ["/metrics", "/unknown"])
+async def test_a_scrape_with_keep_alive_is_not_counted_as_a_dropped_connection(pod: ControlPod, path: str) -> None:
+    drops = len(pod.drops)
+    answer = await exchange(pod, f"GET {path} HTTP/1.1\r\nHost: pod\r\n\r\n".encode())
+    assert len(pod.drops) == drops
+    assert b"Connection: close\r\n" in answer
+
+
 @pytest.mark.parametrize(("path", "ready"), [("/healthz", False), ("/readyz", False), ("/readyz", True)])
 async def test_a_kubelet_s_probe_bypasses_aiohttp_and_gets_the_same_answer(
     pod: ControlPod, path: str, ready: bool
