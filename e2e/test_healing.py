@@ -75,7 +75,8 @@ def test_everything_stopped(scenario: Scenario, cluster: Kind, client: ClientPod
         scenario.figures["seconds_to_commits"] = round(time.monotonic() - start, 1)
     ledger.audit(scenario)
     quickstart.wait_until_whole(READERS, timeout=240)
-    assert has_whole_pages(quickstart)
+    # The new materializer publishes an image, which reaches some nodes later than others
+    wait_until("all pages are there", lambda: has_whole_pages(quickstart), timeout=HEALED_S)
 
 
 @contextmanager

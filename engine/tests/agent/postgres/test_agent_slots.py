@@ -339,8 +339,10 @@ async def test_the_master_user_publishes_all_tables_and_no_other_role_does(pods)
 async def test_a_lasting_slot_needs_the_logical_level_on_every_major(pods, binaries):
     first, writer, _ = pods
     await ask(first, SPEC, "insert into t values (1)", "select pg_drop_replication_slot('s')")
-    await first.kill()
     await start(writer, wal_level="replica")
+    # A successor that still knew the slot would raise wal_level to protect it
+    await writer.until(lambda status: status.ready and status.consumers and not status.consumers.stored)
+    await first.kill()
     await lead(writer)
     with pytest.raises(psycopg.errors.ObjectNotInPrerequisiteState, match="wal_level"):
         await ask(writer, SPEC, CREATE.format("s"))
