@@ -1,7 +1,7 @@
 """An HTTP server behind an accept limiter, with or without mutual TLS.
 
-Plain HTTP asks for no certificate, so all of its connections stay unauthenticated. The limiter would drop each one after
-its timeout, even in the middle of a request, so the server does not keep them alive after a response.
+Plain HTTP asks for no certificate, so all of its connections stay unauthenticated. The limiter would drop each one
+after its timeout, even in the middle of a request, so the server does not keep them alive after a response.
 """
 
 import asyncio
