@@ -340,15 +340,30 @@ while True:
 print([connection.execute(statement) for statement in sys.argv[2:]][-1].fetchone()[0])
 """
 
-# Arguments: URI of MySQL's writer endpoint, host of the reader endpoint, the CA as PEM. Both certificates are verified.
-MYSQL_CHECKSUMS = """
-import json, ssl, sys
+# A Service refuses connections until kube-proxy has seen its new endpoint, which may be after the status shows it.
+_MYSQL_CONNECT = """
+import json, ssl, sys, time
 from urllib.parse import unquote, urlsplit
 import pymysql
-uri, trust = urlsplit(sys.argv[1]), ssl.create_default_context(cadata=sys.argv[3])
+uri = urlsplit(sys.argv[1])
 login = {"port": uri.port, "user": uri.username, "password": unquote(uri.password), "database": uri.path[1:]}
-hosts = (uri.hostname, sys.argv[2])
-writer, reader = (pymysql.connect(host=host, ssl=trust, autocommit=True, **login) for host in hosts)
+def connect(host, ca):
+    end = time.monotonic() + 10
+    while True:
+        try:
+            return pymysql.connect(host=host, ssl=ssl.create_default_context(cadata=ca), autocommit=True, **login)
+        except pymysql.OperationalError as error:
+            if not isinstance(error.__context__, ConnectionRefusedError) or time.monotonic() > end:
+                raise
+            time.sleep(0.25)
+"""
+
+# Arguments: URI of MySQL's writer endpoint, host of the reader endpoint, the CA as PEM. Both certificates are verified.
+MYSQL_CHECKSUMS = (
+    _MYSQL_CONNECT
+    + """
+writer = connect(uri.hostname, sys.argv[3])
+reader = connect(sys.argv[2], sys.argv[3])
 def ask(connection, statement, *values):
     with connection.cursor() as cursor:
         cursor.execute(statement, values)
@@ -361,15 +376,14 @@ QUESTIONS = {
 }
 print(json.dumps({name: [ask(each, question) for each in (writer, reader)] for name, question in QUESTIONS.items()}))
 """
+)
 
-MYSQL_STATEMENTS = """
-import ssl, sys
-from urllib.parse import unquote, urlsplit
-import pymysql
-uri, trust = urlsplit(sys.argv[1]), ssl.create_default_context(cadata=sys.argv[2])
-login = {"port": uri.port, "user": uri.username, "password": unquote(uri.password), "database": uri.path[1:]}
-with pymysql.connect(host=uri.hostname, ssl=trust, autocommit=True, **login).cursor() as cursor:
+MYSQL_STATEMENTS = (
+    _MYSQL_CONNECT
+    + """
+with connect(uri.hostname, sys.argv[2]).cursor() as cursor:
     for statement in sys.argv[3:]:
         cursor.execute(statement)
     print(*(row[0] for row in cursor.fetchall()))
 """
+)
