@@ -223,10 +223,10 @@ async def test_an_instance_whose_postgresql_cannot_load_the_library_starts_with_
 async def test_a_postgresql_that_imports_a_call_which_is_not_wrapped_does_not_start(
     attach: Attach, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(wrapped_calls, "ON_FILES", re.compile("pread|rename"))
+    monkeypatch.setattr(wrapped_calls, "ON_FILES", re.compile("pread|getpid"))
     wrapped_calls.require_wrapped.cache_clear()
     standby = attach(1)
-    with pytest.raises(AttachFailed, match="imports rename, which"):
+    with pytest.raises(AttachFailed, match="imports getpid, which"):
         await standby.start(ignore, environment={"LD_PRELOAD": str(LIBRARY)})
 
 
