@@ -23,6 +23,7 @@ BY_SERIES: Final = (  # they depend on MySQL's internals
     "manage/tests/importing/test_import_mysql.py",
 )
 DRIVERS: Final = "clients,go,go-generated-keys"  # short parts of MySQL's installcheck, which share a cluster
+MYSQL_PARTS: Final = (DRIVERS, "sqlalchemy", "django", "sqlalchemy-more", "django-more")
 CORE_TARGETS: Final = ("test", "soak MINUTES=1")
 POOL_TARGETS: Final = (
     "sim FIRST_SEED=100 SEEDS=400",
@@ -36,17 +37,14 @@ POOL_TARGETS: Final = (
     "installcheck",
     "installcheck SMALL_DISKS=1",
     "installcheck UPGRADE=1",
-    *(
-        f"installcheck ENGINE=mysql PARTS={part}"
-        for part in (DRIVERS, "sqlalchemy", "django", "sqlalchemy-more", "django-more")
-    ),
+    *(f"installcheck ENGINE=mysql PARTS={part}" for part in MYSQL_PARTS),
     *(f"test-files FILES={WHOLE_CLUSTER} PG_MAJOR={major}" for major in (15, 16, 18, 19)),
     f"test-files FILES={WHOLE_CLUSTER} MARKS=smoke",  # the file's own job runs its other tests on this major
     *(f"test-files FILES={file} PG_MAJOR={major}" for file in (SLOTS, UNLOGGED) for major in (15, 16, 18, 19)),
     "test-files FILES=engine/tests/search/test_wal_search.py PG_MAJOR=19",
     "test-files FILES=engine/tests/postgres/preload PG_MAJOR=19",
     *(f"installcheck PG_MAJOR=19 SUITES=18 PARTS={part}" for part in ("regress", "isolation")),
-    f"installcheck MYSQL_SERIES=9.7 ENGINE=mysql PARTS={DRIVERS}",
+    *(f"installcheck MYSQL_SERIES=9.7 ENGINE=mysql PARTS={part}" for part in MYSQL_PARTS),
     "soak MINUTES=1 PG_MAJOR=19",
     "soak MINUTES=1 ENGINE=mysql MYSQL_SERIES=9.7",
     *(f"test-files FILES={file} MYSQL_SERIES=9.7" for file in BY_SERIES),
