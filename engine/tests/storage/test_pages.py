@@ -114,6 +114,7 @@ async def test_small_pieces_share_a_request_and_come_alone_if_that_fails(
     monkeypatch.undo()
     endpoint = Members(tls=nodes.tls(ROLE_INSTANCE), identity="greedy", config=nodes.config).endpoint
     holder = next(each for each in places(blob, nodes.config) if each.zone != "zone-a")
+    monkeypatch.setattr(bodies.m, "MAX_RANGES", MAX_RANGES + 1)  # only for this client; the nodes are other processes
     for ranges in (((0, MIB), (0, 1)), ((0, 1),) * (MAX_RANGES + 1), ((4 * MIB, 1),)):
         async with converse(endpoint, holder) as conversation:
             with pytest.raises(NetError):

@@ -36,6 +36,7 @@ LOAD = (WIDE.format("wide", PAGES), *map(NOISE.format, NOISES))
 CONTENT = " union all ".join(
     f"select '{table}', count(*), sum(hashtext(ctid::text || t::text)) from {table} t" for table in ("wide", *NOISES)
 )
+LEFT = 256 << 10  # spilled bytes after a re-base: the blob with a page of pg_subtrans, which no image has
 NO_SPACE = "No space left"
 
 
@@ -71,7 +72,7 @@ async def read_on_new_reader(reader):
 async def await_rebase(maker, writer):
     """Wait until the materializer has replayed all commits, and has freed its private blobs by an image."""
     end = (await writer.status()).durable_lsn
-    return await maker.until(lambda s: s.replay_lsn >= end and s.image_lsn and s.cache and not s.cache.spilled)
+    return await maker.until(lambda s: s.replay_lsn >= end and s.image_lsn and s.cache and s.cache.spilled < LEFT)
 
 
 async def test_the_materializer_spills_and_rebases_without_a_restart(pods):
@@ -180,6 +181,9 @@ async def test_an_instance_starts_and_takes_over_on_a_volume_that_is_too_full_fo
     content = "select count(*), sum(hashtext(t::text)) from wide t"
     await lead(writer)
     rows = await ask(writer, SPEC, WIDE.format("wide", PAGES // 2), content)
+    end = (await writer.status()).durable_lsn
+    for number in range(6):  # without an election, a reader has only the commits that the nodes know to be durable
+        await writer.nodes.shows(number, lambda status: status.durable_lsn >= end)
     await writer.kill()
     for number in range(6):
         await writer.nodes.hold(number, (await writer.nodes.status(number)).bytes_used + choose_yield_mark(0, 0))
