@@ -105,7 +105,6 @@ async def has_tried(there):
 
 @pytest.mark.postgres
 @pytest.mark.parametrize("runs_jobs", [True, False])
-@pytest.mark.sampled
 async def test_pg_cron_runs_the_master_users_jobs_and_none_as_the_superuser(binaries, image, folder, runs_jobs):
     installation = find_installation(binaries)
     settings = Settings(extensions={"shop": ("pg_cron",)}, runs_jobs=runs_jobs)

@@ -77,17 +77,12 @@ async def test_pg_cron_runs_an_owners_job():
         assert await server.declare(database("app"), role("web", app="owner")) == {}
         await ensure_extensions(server.address, replace(SPEC, extensions=extensions), installation)
         await server.ask(MASTER, "app", "grant usage on schema cron to borealis_owner_app")
-        await server.ask("web", "app", "select cron.schedule('@reboot', 'create table ran as select current_user')")
+        await server.ask("web", "app", "select cron.schedule('* * * * *', 'create table ran as select current_user')")
 
         async def has_run():
-            restart = """
-                select pg_terminate_backend(pid) from pg_stat_activity
-                where backend_type = 'pg_cron launcher' and backend_start < now() - interval '3 s'
-            """
-            await server.ask(SUPERUSER, "app", restart)
             return await server.ask("web", "app", "select 1 from pg_tables where tablename = 'ran'")
 
-        await eventually(has_run, "pg_cron does not run the job", seconds=30)
+        await eventually(has_run, "pg_cron does not run the job", seconds=90, every=0.5)
         assert await server.ask("web", "app", "table ran") == ["web"]
 
 
