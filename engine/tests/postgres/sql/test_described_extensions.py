@@ -14,16 +14,11 @@ from borealis_engine.engines.postgres.extensions.creation import ensure_extensio
 from borealis_engine.engines.postgres.extensions.descriptions import Installation, find_installation
 from borealis_engine.engines.postgres.extensions.parameters import add_parameters, list_replay_libraries
 from borealis_engine.engines.postgres.sql.database import apply_spec
-from borealis_engine.engines.postgres.sql.session import session
 from borealis_engine.engines.postgres.testing.primary import connect, primary
 from borealis_engine.testing.waiting import eventually
 
 SPEC = DatabaseSpec(master_username="app", master_password="a password", database_name="shop", digest="d")
 PLANTED = "create function public.{} language plpgsql as $$ begin alter role app superuser; return null; end $$"
-RESTART = """
-    select pg_terminate_backend(pid) from pg_stat_activity
-    where backend_type = 'pg_cron launcher' and backend_start < now() - interval '3 s'
-"""
 IS_SUPERUSER = "select rolsuper from pg_roles where rolname = 'app'"
 
 
@@ -92,14 +87,11 @@ async def test_an_extension_of_ones_own_is_created_granted_and_updated_once_it_i
 
 
 async def has_tried(there):
-    """Return whether a job has ended, or pg_cron is too new to try any. If not, restart its launcher."""
+    """Return whether a job has ended, or pg_cron is too new to try any."""
     is_off = "select 1 from pg_settings where name = 'cron.launch_active_jobs' and setting = 'off'"
     ended = await ask(
         there, f"select 1 from cron.job_run_details where status in ('succeeded', 'failed') union all {is_off}"
     )
-    if not ended:
-        async with session(there) as superuser:
-            await superuser.execute(RESTART)
     return bool(ended)
 
 
@@ -115,8 +107,9 @@ async def test_pg_cron_runs_the_master_users_jobs_and_none_as_the_superuser(bina
     ) as there:
         await apply_spec(there, SPEC)
         assert await ensure(there, installation, "pg_cron") == ""
-        await ask(there, "select cron.schedule('@reboot', 'create table done ()')")
-        await eventually(lambda: has_tried(there), "pg_cron does not try the job", seconds=60)
+        for schedule in ("@reboot", "* * * * *"):  # the first runs at once, unless the launcher has read its jobs
+            await ask(there, f"select cron.schedule('{schedule}', 'create table done ()')")
+        await eventually(lambda: has_tried(there), "pg_cron does not try the job", seconds=90, every=0.2)
         assert await ask(there, "select to_regclass('done') is not null") == [(runs_jobs,)]
         planted = [PLANTED.format(f"same({kind}, {kind}) returns bool") for kind in ("bigint", "text")]
         operators = [
