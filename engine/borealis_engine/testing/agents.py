@@ -181,7 +181,7 @@ class Agent:
         found = set()
         for entry in Path("/proc").iterdir():
             try:
-                if entry.name.isdigit() and os.readlink(entry / "cwd").startswith(inside):
+                if entry.name.isdigit() and _works_in(int(entry.name), inside):
                     found.add(int(entry.name))
             except OSError:
                 continue
@@ -217,6 +217,15 @@ class Agent:
 
     def _url(self, path: str) -> str:
         return f"https://{self.address}:{names.CONTROL_PORT}{path}"
+
+
+def _works_in(pid: int, directory: str) -> bool:
+    """Return whether a process belongs to a server whose data is in `directory`."""
+    try:
+        return os.readlink(f"/proc/{pid}/cwd").startswith(directory)
+    except PermissionError:  # root in a container lacks CAP_SYS_PTRACE, and the server has another account
+        commands = (Path(f"/proc/{each}/cmdline").read_bytes() for each in (pid, _parent(pid)))
+        return any(os.fsencode(directory) in command for command in commands)
 
 
 def _parent(pid: int) -> int:
