@@ -233,7 +233,7 @@ def is_available(cluster: Mapping[str, Any]) -> bool:
     return is_observed(cluster) and status.phase == Phase.AVAILABLE and complete
 
 
-def accepts_connections(cluster: Mapping[str, Any]) -> bool:
+def is_available_or_paused(cluster: Mapping[str, Any]) -> bool:
     """Return whether the cluster is available, or paused so that the next connection resumes it."""
     is_paused = is_observed(cluster) and phase_of(cluster) == Phase.PAUSED
     return is_paused or is_available(cluster)

@@ -183,7 +183,7 @@ async def test_an_instance_starts_and_takes_over_on_a_volume_that_is_too_full_fo
     rows = await ask(writer, SPEC, WIDE.format("wide", PAGES // 2), content)
     end = (await writer.status()).durable_lsn
     for number in range(6):  # without an election, a reader has only the commits that the nodes know to be durable
-        await writer.nodes.shows(number, lambda status: status.durable_lsn >= end)
+        await writer.nodes.reaches(number, flush=end, durable=end)
     await writer.kill()
     for number in range(6):
         await writer.nodes.hold(number, (await writer.nodes.status(number)).bytes_used + choose_yield_mark(0, 0))

@@ -127,7 +127,7 @@ def _judge_settings(visit: Visit, _: Ticket) -> Verdict:
         return DONE
     if (parameters := status.condition(ConditionType.PARAMETERS_APPLIED)).reason == "Pending":
         return Pending(parameters.message)
-    if clusters.accepts_connections(cluster):
+    if clusters.is_available_or_paused(cluster):
         return DONE
     return Pending(creation.describe_wait(cluster))
 

@@ -32,7 +32,7 @@ def is_usable(client: ApiClient, cluster: Mapping[str, Any], *, needs_materializ
     same address as a reader. In a secondary region, which has no writer, the login must reach a reader instead.
     A paused cluster counts as available, and the login resumes it.
     """
-    if not clusters.accepts_connections(cluster):
+    if not clusters.is_available_or_paused(cluster):
         return False
     metadata = cluster["metadata"]
     query = urlencode({"labelSelector": f"borealis.dev/cluster={metadata['name']}"})
