@@ -5,12 +5,15 @@ Service names do not resolve outside Kubernetes, so libpq is given the address (
 verify only that the cluster's CA signed the certificate.
 """
 
+import errno
+import os
 import socket
 import ssl
 import struct
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any, Final
 from urllib.parse import quote, urlencode, urlsplit
 
@@ -31,6 +34,7 @@ from borealis_manage.phrases import Argument, see
 SSL_REQUEST: Final = struct.pack("!II", 8, 80877103)
 CLIENT_SSL: Final = 0x800  # a capability in the greeting of a MySQL server
 TIMEOUT_S: Final = 3.0
+NOT_REPLACEABLE: Final = frozenset({errno.EACCES, errno.EPERM, errno.EROFS, errno.EBUSY})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -104,13 +108,43 @@ def find_trust(client: ApiClient, cluster: Mapping[str, Any], file: Path, *, rea
         file.parent.mkdir(parents=True, exist_ok=True)
         marked = mark_anchors(authority.decode(errors="replace")).encode()
         content = marked + (_read_system_roots(name) if secret.get("system-roots") else b"")
-        if not file.is_file() or file.read_bytes() != content:  # a client may be reading the file
-            file.write_bytes(content)
+        _update_file(file, content)
     except OSError as error:
         raise OperationFailed(f"cannot write the cluster's CA to {file}: {error.strerror}") from error
     hosts = secret.get("hosts", b"").decode().splitlines()
     host = choose_host(endpoint or endpoint_name(cluster, reader=reader), hosts)
     return Trust(host=host, authority=file, certified=tuple(hosts))
+
+
+def _update_file(file: Path, content: bytes) -> None:
+    """Write a file so that a concurrent reader sees either the old content or the new, even if the disk is full.
+
+    Symbolic links, the owner and the mode are preserved. A file that cannot be replaced, such as a bind mount or a file
+    in a read-only directory, is overwritten in place.
+    """
+    if not file.is_file():
+        file.write_bytes(content)
+        return
+    if file.read_bytes() == content:
+        return
+    try:
+        _replace_file(file.resolve(), content)
+    except OSError as error:
+        if error.errno not in NOT_REPLACEABLE:
+            raise
+        file.write_bytes(content)
+
+
+def _replace_file(file: Path, content: bytes) -> None:
+    old = file.stat()
+    with TemporaryDirectory(dir=file.parent, prefix=".") as folder:
+        draft = Path(folder, file.name)
+        draft.write_bytes(content)
+        draft.chmod(old.st_mode)
+        new = draft.stat()
+        if (new.st_uid, new.st_gid) != (old.st_uid, old.st_gid):
+            os.chown(draft, old.st_uid, old.st_gid)
+        draft.replace(file)
 
 
 def find_multi_host_uri(client: ApiClient, cluster: Mapping[str, Any], authority: Path | None) -> str:

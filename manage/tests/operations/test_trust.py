@@ -121,6 +121,23 @@ def test_a_current_ca_file_is_not_truncated_under_its_clients(tmp_path: Path) ->
     assert file.stat().st_mtime == 1
 
 
+def test_an_outdated_ca_file_is_replaced_atomically_and_keeps_its_link_and_mode(tmp_path: Path) -> None:
+    file = tmp_path / "ca.crt"
+    file.write_bytes(b"old\n")
+    file.chmod(0o640)
+    link = tmp_path / "link.crt"
+    link.symlink_to(file)
+    client = SimpleNamespace(find=lambda _: {"data": {"ca.crt": base64.b64encode(b"ours\n")}})
+
+    with link.open("rb") as reading:
+        find_trust(client, {"metadata": {"name": "q", "namespace": "s"}}, link, reader=False)
+        assert reading.read() == b"old\n"
+
+    assert file.read_bytes() == b"ours\n"
+    assert file.stat().st_mode & 0o777 == 0o640
+    assert set(tmp_path.iterdir()) == {file, link}
+
+
 def test_openssl_verifies_by_an_intermediate_ca_and_a_root_needs_no_mark(tmp_path: Path) -> None:
     ours = make_chain(tmp_path / "ours")
     theirs = make_chain(tmp_path / "theirs")
