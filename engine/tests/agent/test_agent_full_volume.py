@@ -10,6 +10,7 @@ import pytest
 from borealis_engine.contract import names
 from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.status import Role
+from borealis_engine.engines.postgres.formats.wal_format import SEGMENT_MIB
 from borealis_engine.storage.disk import journal_file
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import DEADLINE_S, Agent, ask
@@ -77,7 +78,7 @@ async def await_image(writer, maker):
     async def is_trimmed():
         status = await writer.nodes.status(0)
         files = list(writer.nodes.data(0).glob(f"{journal_file.FOLDER}/*{journal_file.SUFFIX}"))
-        return len(files) == len(status.images) == 1
+        return len(files) == len(status.images) == 1 and status.log_start >= end - SEGMENT_MIB * MIB
 
     await eventually(is_trimmed, maker.log, seconds=DEADLINE_S, every=0.5)
 
@@ -146,8 +147,8 @@ async def test_the_image_of_a_vacuum_does_not_fit(pods, engine, remedy, disk):
         await leave_free(writer.nodes, 58)
         await maker.start()
         await maker.until(lambda status: "no space" in status.message)
-        if not disk:
-            assert (await maker.status()).next_image > 40 * MIB
+        if not disk:  # the first refused image may have been captured in the middle of the vacuum
+            await maker.until(lambda status: "no space" in status.message and status.next_image > 40 * MIB)
         if remedy == "drop":
             await drop(writer, engine, "large")
             await await_pages_below(maker, 25 * MIB)
