@@ -29,13 +29,18 @@ class Counter(Enum):
     """The kind of ID that a test exhausts: transaction or multixact IDs. The value is SQL that consumes them."""
 
     TRANSACTIONS = "do $$ begin loop perform pg_current_xact_id(); commit; end loop; end $$"
+    # A row that is locked, and then updated in a subtransaction, needs a multixact. A sequential scan would take
+    # quadratic time, because the prepared transaction keeps all versions of the row
     MULTIXACTS = """
-        do $$ begin loop
-            perform from busy for share;
-            begin update busy set n = n + 1; exception when division_by_zero then null; end;
+        do $$ declare newest tid := (select ctid from busy); begin loop
+            set local enable_seqscan = off;
+            perform from busy where ctid = newest for share;
+            begin
+                update busy set n = n + 1 where ctid = newest returning ctid into newest;
+            exception when division_by_zero then null; end;
             commit;
         end loop; end $$
-    """  # a row that is locked, and then updated in a subtransaction, needs a multixact
+    """
 
 
 def make_old_image(binaries: Binaries, counter: Counter) -> Image:
