@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from borealis_engine.instance.images.cache.page_cache import MOST_RECALLED
 from borealis_engine.instance.images.capture import Capture
 from borealis_engine.instance.images.testing import TOY
 from borealis_engine.volume.client.errors import BlobUnavailable
@@ -60,6 +61,32 @@ async def test_all_spilled_pages_are_freed_that_the_image_has(cached):
     sizes = {f"tables/5/{path.name}": path.stat().st_size // PAGE for path in (cached.path / "tables/5").iterdir()}
     await rebase(cached, await cached.cache.begin_fence(), await replay(cached, sizes))
     assert (cached.cache.usage.spilled, cached.store.blobs) == (0, {})
+
+
+@pytest.mark.parametrize(("pages", "stay"), [(MOST_RECALLED, False), (MOST_RECALLED + 1, True)])
+async def test_a_few_spilled_pages_are_recalled_and_survive_the_next_eviction(cached, pages, stay):
+    await cached.run(f"write({FIRST!r}, 0, 7, {pages})", on_both=True)
+    await cached.evict()
+    await cached.cache.recall_spilled()
+    assert bool(cached.store.blobs) == stay
+    await cached.evict()
+    await cached.assert_complete()
+
+
+async def test_a_page_that_is_evicted_during_its_recall_stays_spilled(cached, monkeypatch):
+    fetch = cached.cache.faults.fetch_pages
+
+    async def fetch_and_evict(*wanted):
+        await fetch(*wanted)
+        await cached.evict()
+
+    await cached.run(f"write({FIRST!r}, 0, 7, 2)", on_both=True)
+    await cached.evict()
+    with monkeypatch.context() as patch:
+        patch.setattr(cached.cache.faults, "fetch_pages", fetch_and_evict)
+        await cached.cache.recall_spilled()
+    assert cached.store.blobs
+    await cached.assert_complete()
 
 
 async def test_what_the_image_cannot_give_outlasts_the_older_one(cached):

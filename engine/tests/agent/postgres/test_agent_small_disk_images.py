@@ -36,7 +36,6 @@ LOAD = (WIDE.format("wide", PAGES), *map(NOISE.format, NOISES))
 CONTENT = " union all ".join(
     f"select '{table}', count(*), sum(hashtext(ctid::text || t::text)) from {table} t" for table in ("wide", *NOISES)
 )
-LEFT = 256 << 10  # spilled bytes after a re-base: the blob with a page of pg_subtrans, which no image has
 NO_SPACE = "No space left"
 
 
@@ -72,7 +71,7 @@ async def read_on_new_reader(reader):
 async def await_rebase(maker, writer):
     """Wait until the materializer has replayed all commits, and has freed its private blobs by an image."""
     end = (await writer.status()).durable_lsn
-    return await maker.until(lambda s: s.replay_lsn >= end and s.image_lsn and s.cache and s.cache.spilled < LEFT)
+    return await maker.until(lambda s: s.replay_lsn >= end and s.image_lsn and s.cache and not s.cache.spilled)
 
 
 async def test_the_materializer_spills_and_rebases_without_a_restart(pods):

@@ -81,3 +81,7 @@ class OwnRebase:
         seconds = time.monotonic() - began
         self._rests_until = began + seconds / TIME_SHARE
         log.debug("switched the disk cache to page image %s in %.2f s", name[:12], seconds)
+        try:
+            await self._cache.recall_spilled()
+        except (BlobUnavailable, ManifestMalformed, OSError) as error:
+            log.warning("could not fetch the remaining spilled pages, will retry after the next page image: %s", error)

@@ -32,6 +32,7 @@ from borealis_engine.volume.transport.tasks import start_task, stop_tasks
 
 log = logging.getLogger(__name__)
 DISCARD_ATTEMPTS: Final = 5  # a session that reads the page meanwhile keeps it on the disk
+MOST_RECALLED: Final = 128  # pages; more would probably be spilled again soon
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -257,6 +258,23 @@ class PageCache:
         if (old := self.faults.sources.image) is not None:
             tree.nodes.share_cache(old.tree.nodes)
         await Rebase(self.faults, self.spilled, self._eviction, self._rules, fence).run(image, tree)
+
+    async def recall_spilled(self) -> None:
+        """Move the spilled pages back to the disk if only a few remain, which frees their blobs.
+
+        A re-base leaves the pages of files that are excluded from page images. Raise BlobUnavailable, ManifestMalformed
+        or OSError, after which the pages are still spilled.
+        """
+        if self.spilled.page_count > MOST_RECALLED:
+            return
+        for extent in self.spilled.extents:
+            await self.faults.fetch_pages(*extent, self.spilled.pages_of(extent))
+        async with self._files.lock:
+            for extent in self.spilled.extents:
+                file, number = extent
+                if present := self.spilled.pages_of(extent) & self._files.map.present(file.inode, number):
+                    file.unsaved[number] = file.unsaved.get(number, 0) | present
+                    self.spilled.drop(extent, present)
 
     async def discard(self, path: str, first: int, count: int) -> bool:
         """Evict damaged pages, so that the next read fetches them. Return False if they have no remote copy."""

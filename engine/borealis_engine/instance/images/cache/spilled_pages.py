@@ -79,6 +79,11 @@ class SpilledPages:
         return self.size * self._counts[False] // max(1, self._counts.total())
 
     @property
+    def page_count(self) -> int:
+        """Return how many pages are currently spilled."""
+        return self._counts.total()
+
+    @property
     def extents(self) -> set[Extent]:
         """Return the extents that have spilled pages."""
         return set(self._live)
