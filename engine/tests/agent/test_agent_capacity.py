@@ -1,6 +1,7 @@
 """The capacity rises at once, and falls only after minutes. The clients of a port are read from the kernel."""
 
 import socket
+from pathlib import Path
 
 import pytest
 from borealis_engine.contract.serverless import CapacityRange
@@ -34,3 +35,10 @@ def test_a_connection_counts_until_the_server_has_closed_it():
         assert list_clients(["127.0.0.1"], port) == ["127.0.0.9"]
         server.accept()[0].close()
         assert list_clients(["127.0.0.1"], port) == []
+
+
+def test_a_connection_that_the_kernel_lists_twice_counts_once(monkeypatch):
+    with socket.create_server(("127.0.0.1", 0)) as server, socket.create_connection(server.getsockname()):
+        heading, _, rows = Path("/proc/net/tcp").read_text().partition("\n")
+        monkeypatch.setattr(Path, "read_text", lambda _: f"{heading}\n{rows}{rows}")
+        assert list_clients(["127.0.0.1"], server.getsockname()[1]) == ["127.0.0.1"]

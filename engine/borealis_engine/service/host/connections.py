@@ -2,7 +2,7 @@
 
 import ipaddress
 import struct
-from collections.abc import Collection, Iterator
+from collections.abc import Collection
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -32,14 +32,16 @@ def list_clients(addresses: Collection[str], port: int) -> list[str]:
 
 def read_port(addresses: Collection[str], port: int) -> PortUse:
     """Return the accepted connections and the backlogged listeners of a port on these local addresses."""
-    rows = list(_read_rows(addresses, port))
+    rows = _read_rows(addresses, port)
     return PortUse(
         accepted=[int(row.peer.partition(":")[2], 16) for row in rows if row.state in OPEN and row.inode],
         backlogged=[row.inode for row in rows if row.state == LISTEN and row.received],
     )
 
 
-def _read_rows(addresses: Collection[str], port: int) -> Iterator[_SocketRow]:
+def _read_rows(addresses: Collection[str], port: int) -> list[_SocketRow]:
+    """Return each socket of the port once. The kernel may list one twice if others are opened during the read."""
+    rows = dict[tuple[str, str], _SocketRow]()
     local = {ipaddress.ip_address(each) for each in addresses}
     ending = f":{port:04X}"
     for table in {"tcp6" if each.version == 6 else "tcp" for each in local}:
@@ -47,7 +49,9 @@ def _read_rows(addresses: Collection[str], port: int) -> Iterator[_SocketRow]:
             _, own, peer, state, rest = line.split(maxsplit=4)
             if state in (*OPEN, LISTEN) and own.endswith(ending) and _parse(own) in local:
                 queues, _, _, _, _, inode, *_ = rest.split()
-                yield _SocketRow(peer, state, int(queues.partition(":")[2], 16), int(inode))
+                identity = inode if state == LISTEN else peer  # several listeners may share an address
+                rows[own, identity] = _SocketRow(peer, state, int(queues.partition(":")[2], 16), int(inode))
+    return list(rows.values())
 
 
 def _parse(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address:
