@@ -119,16 +119,13 @@ def find_trust(client: ApiClient, cluster: Mapping[str, Any], file: Path, *, rea
 def _update_file(file: Path, content: bytes) -> None:
     """Write a file so that a concurrent reader sees either the old content or the new, even if the disk is full.
 
-    Symbolic links, the owner and the mode are preserved. A file that cannot be replaced, such as a bind mount or a file
-    in a read-only directory, is overwritten in place.
+    Symbolic links and the mode are preserved, and so is the owner if this user may set it. A file that cannot be
+    replaced, such as a bind mount or a file in a read-only directory, is overwritten in place.
     """
-    if not file.is_file():
-        file.write_bytes(content)
-        return
-    if file.read_bytes() == content:
+    if file.is_file() and file.read_bytes() == content:
         return
     try:
-        _replace_file(file.resolve(), content)
+        _replace_file(Path(os.path.realpath(file)), content)
     except OSError as error:
         if error.errno not in NOT_REPLACEABLE:
             raise
@@ -136,14 +133,14 @@ def _update_file(file: Path, content: bytes) -> None:
 
 
 def _replace_file(file: Path, content: bytes) -> None:
-    old = file.stat()
     with TemporaryDirectory(dir=file.parent, prefix=".") as folder:
         draft = Path(folder, file.name)
         draft.write_bytes(content)
-        draft.chmod(old.st_mode)
-        new = draft.stat()
-        if (new.st_uid, new.st_gid) != (old.st_uid, old.st_gid):
-            os.chown(draft, old.st_uid, old.st_gid)
+        if file.is_file():
+            old = file.stat()
+            draft.chmod(old.st_mode)
+            if draft.stat().st_uid != old.st_uid and os.geteuid() == 0:
+                os.chown(draft, old.st_uid, old.st_gid)
         draft.replace(file)
 
 
