@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
 
-from borealis_engine.contract.dbcluster.phases import SHUTDOWN_PHASES, Phase
+from borealis_engine.contract.dbcluster.phases import PAUSE_PHASES, SHUTDOWN_PHASES, Phase
 from borealis_engine.contract.encryption import INACCESSIBLE
 from borealis_engine.contract.operations import WaitReason
 from borealis_engine.contract.text import escape_line
@@ -44,6 +44,10 @@ PHASES: Final[dict[str, str]] = {  # in the headline
     Phase.INACCESSIBLE: "stopped until its key is back",
 }
 PROXY_STATES: Final = {"Ready": "ready", "Degraded": "one pod is ready", "Secondary": "runs only in the primary"}
+PROXY_STATES_BY_PHASE: Final[dict[str, str]] = {  # for the phases without condition ProxyReady
+    Phase.STOPPED: STOPPED,
+    **dict.fromkeys(PAUSE_PHASES, "a connection resumes the cluster"),
+}
 BEHIND: Final = 1 << 20  # bytes of lag worth showing; a smaller lag is normal under load
 GOOD_HIT_RATIO: Final = 0.9  # as in the alert BorealisCacheTooSmall
 PAGE_NODES: Final = 4  # the maximum number of healthy page nodes per zone that are listed by name
@@ -316,7 +320,7 @@ def _list_endpoints(overview: Overview) -> Iterator[tuple[str, ...]]:
         instead = "leads to the writer" if overview.writer and overview.readers <= lagging else ""
         yield "Readers", overview.reader_endpoint, ready, f"{lagging} left out for lag" if lagging else "", instead
     if overview.proxy_endpoint:
-        state = PROXY_STATES.get(overview.proxy_state, STOPPED if overview.status == Phase.STOPPED else "not ready")
+        state = PROXY_STATES.get(overview.proxy_state, PROXY_STATES_BY_PHASE.get(overview.status, "not ready"))
         yield "Proxy", overview.proxy_endpoint, state
     for custom in overview.custom_endpoints:
         members = [name.removeprefix(f"{overview.name}-") for name in custom.members]

@@ -101,6 +101,11 @@ def test_custom_endpoints_and_lagging_readers_are_shown(shop):
     assert "2 left out for lag, leads to the writer" in words(shop)
 
 
+def test_the_proxy_of_a_paused_cluster_is_not_shown_as_failed(shop):
+    shop.status |= {"status": "paused", "proxyEndpoint": "shop-proxy.default.svc"}
+    assert "Proxy shop-proxy.default.svc:5432 (a connection resumes the cluster)" in words(shop)
+
+
 def test_the_proxy_is_shown_with_its_state(shop):
     shop.status["proxyEndpoint"] = "shop-proxy.default.svc"
     assert "Proxy shop-proxy.default.svc:5432 (not ready)" in words(shop)
