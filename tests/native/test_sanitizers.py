@@ -13,6 +13,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.long]
 MISSED_SHARE = 0.1  # of the functions of a library; some run only in a race, or with another version of the server
 NO_FUNCTIONS = {"layout.c"}
 STACKED = "preload/test_stacked_libraries.py"
+SMALL_DISK = "agent/mysql/test_agent_mysql_small_disk.py"
 TESTS = {  # in engine/tests, by the folder of the library that they exercise
     "volume/fastpath": (
         "transport/test_wire.py",
@@ -53,6 +54,8 @@ TESTS = {  # in engine/tests, by the folder of the library that they exercise
         STACKED,
         "mysql/test_mysql_preload.py",
         "agent/mysql/test_agent_mysql_security.py",
+        f"{SMALL_DISK}::test_a_load_of_small_commits_keeps_its_logs_small_also_while_replay_is_blocked",
+        f"{SMALL_DISK}::test_at_the_spill_limit_only_the_statement_fails",
         "agent/mysql/test_agent_binlog.py::test_a_new_reader_and_the_next_writer_offer_what_earlier_writers_logged",
     ),
     "engines/mysql/plugin": ("mysql/plugin/test_plugin_in_mysqld.py", "mysql/plugin/test_plugin_for_programs.py"),
