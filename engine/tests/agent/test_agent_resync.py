@@ -126,6 +126,8 @@ async def test_the_base_image_may_be_gone_and_a_repeated_cause_leaves_clients_ti
     blobs = pods.list_blobs()
     await ask(writer, SPEC, "update large set s = reverse(s) where i > 10000")
     await maker.make_image(writer, SPEC)
+    await ask(writer, SPEC, "insert into t values (2)")
+    await maker.make_image(writer, SPEC)  # compacts the blobs that the previous image left mostly unused
     await eventually(
         lambda: not all(path.exists() for path in blobs), "blobs of the old image are dropped", seconds=120
     )
