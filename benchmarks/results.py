@@ -24,7 +24,22 @@ RECOVERY_PAGE: Final = ROOT / "docs/reference/recovery-times.md"
 CHART: Final = ROOT / "docs/reference/ratios.svg"
 README: Final = ROOT / "README.md"
 # Parts whose turn is one event, whatever --seconds says
-_OF_EVENTS: Final = ("recovery", "failover", "mysql-failover", "resume", "mysql-resume", "tables", "size", "batch")
+_OF_EVENTS: Final = (
+    "recovery",
+    "failover",
+    "mysql-failover",
+    "resume",
+    "mysql-resume",
+    "tables",
+    "size",
+    "batch",
+    "upgrade",
+    "console",
+    "blob-names",
+    "scale",
+    "scale-image",
+    "age",
+)
 
 
 def write(results: Results, path: Path) -> None:
