@@ -34,7 +34,6 @@ _OF_EVENTS: Final = (
     "size",
     "batch",
     "upgrade",
-    "console",
     "blob-names",
     "scale",
     "scale-image",
