@@ -1,6 +1,7 @@
 """How clients verify a database, and how the commands report what is wrong with one."""
 
 import base64
+import errno
 import os
 import socket
 import subprocess
@@ -13,7 +14,7 @@ from typing import Any
 
 import pytest
 from borealis_engine.testing.openssl import make_chain
-from borealis_manage.errors import CommandError
+from borealis_manage.errors import CommandError, OperationFailed
 from borealis_manage.operations.access import Login
 from borealis_manage.operations.clusters import wanted_readers
 from borealis_manage.operations.inheritance import inherit, list_left_out
@@ -136,6 +137,20 @@ def test_an_outdated_ca_file_is_replaced_atomically_and_keeps_its_link_and_mode(
     assert file.read_bytes() == b"ours\n"
     assert file.stat().st_mode & 0o777 == 0o640
     assert set(tmp_path.iterdir()) == {file, link}
+
+
+def test_a_full_disk_leaves_no_empty_ca_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def fail(file: Path, _: bytes) -> None:
+        file.touch()
+        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+
+    monkeypatch.setattr(Path, "write_bytes", fail)
+    client = SimpleNamespace(find=lambda _: {"data": {"ca.crt": base64.b64encode(b"ours\n")}})
+
+    with pytest.raises(OperationFailed, match="No space left"):
+        find_trust(client, {"metadata": {"name": "q", "namespace": "s"}}, tmp_path / "ca.crt", reader=False)
+
+    assert not list(tmp_path.iterdir())
 
 
 def test_openssl_verifies_by_an_intermediate_ca_and_a_root_needs_no_mark(tmp_path: Path) -> None:
