@@ -28,13 +28,14 @@ async def purge_logs(
     `trim` returns the name of the first binlog file to keep, or None if there is nothing to purge. `show_retention`
     updates the server variable that shows the retention period.
     """
+    index = data / f"{BINLOG}.index"
     pause = EVERY_S
     listed_at = 0
     while True:
-        await (sleep_or_rest(pause) if is_resting() else asyncio.sleep(pause))
+        await (sleep_or_rest(pause) if is_resting() else _await_change(index, listed_at, pause))
         pause = min(2 * pause, EVERY_S)
         try:
-            if (changed_at := (data / f"{BINLOG}.index").stat().st_mtime_ns) != listed_at:
+            if (changed_at := _read_change_time(index)) != listed_at:
                 pause = SOONEST_S
                 listed_at = changed_at
             await show_retention()
@@ -44,6 +45,21 @@ async def purge_logs(
                 await _bound_slow_log(sessions)
         except (ServerDied, StatementFailed, OSError) as error:
             log.warning("could not purge old binlog files or the slow query log, will retry: %s", error)
+
+
+async def _await_change(index: Path, listed_at: int, seconds: float) -> None:
+    """Sleep for `seconds`, or until the binlog index has changed: a sudden load can fill many files in that time."""
+    for _ in range(round(seconds / SOONEST_S)):
+        await asyncio.sleep(SOONEST_S)
+        if _read_change_time(index) != listed_at:
+            return
+
+
+def _read_change_time(index: Path) -> int:
+    """Return when the binlog index was last written, or 0 while mysqld is replacing it."""
+    with suppress(FileNotFoundError):
+        return index.stat().st_mtime_ns
+    return 0
 
 
 async def _purge_binlog(sessions: Sessions, first: str) -> None:
