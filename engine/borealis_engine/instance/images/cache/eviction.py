@@ -48,7 +48,7 @@ class Eviction:
             for inode, number, written in touched:
                 file = self._files.by_inode[inode]
                 if written:
-                    file.unsaved[number] = file.unsaved.get(number, 0) | written
+                    mark_unsaved((file, number), written)
                     file.recent[number] = file.recent.get(number, 0) | written
                     self._spilled.drop((file, number), written)
                 self._find_resident((file, number))
@@ -120,6 +120,12 @@ class Eviction:
         else:
             self._hand.pop(extent, None)
         return pages
+
+
+def mark_unsaved(extent: Extent, pages: int) -> None:
+    """Mark an extent's pages in the bitmap `pages` as dirty, so that they must be spilled before eviction."""
+    file, number = extent
+    file.unsaved[number] = file.unsaved.get(number, 0) | pages
 
 
 def mark_saved(extent: Extent, pages: int) -> None:

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, Final, Self
 
 from borealis_engine.instance.images.cache.cache_keeper import CacheKeeper
-from borealis_engine.instance.images.cache.eviction import Eviction, FindEvictable
+from borealis_engine.instance.images.cache.eviction import Eviction, FindEvictable, mark_unsaved
 from borealis_engine.instance.images.cache.file_survey import SpillableFiles
 from borealis_engine.instance.images.cache.file_tracking import FileTracking
 from borealis_engine.instance.images.cache.rebase import Fence, Rebase
@@ -273,7 +273,7 @@ class PageCache:
             for extent in self.spilled.extents:
                 file, number = extent
                 if present := self.spilled.pages_of(extent) & self._files.map.present(file.inode, number):
-                    file.unsaved[number] = file.unsaved.get(number, 0) | present
+                    mark_unsaved(extent, present)
                     self.spilled.drop(extent, present)
 
     async def discard(self, path: str, first: int, count: int) -> bool:

@@ -12,7 +12,7 @@ import os
 from collections.abc import Mapping, Set
 from dataclasses import dataclass
 
-from borealis_engine.instance.images.cache.eviction import Eviction, mark_saved
+from borealis_engine.instance.images.cache.eviction import Eviction, mark_saved, mark_unsaved
 from borealis_engine.instance.images.cache.spilled_pages import SpilledPages
 from borealis_engine.instance.images.file_rules import FileRules
 from borealis_engine.instance.images.lazy.missing_pages import COLLECTED
@@ -134,7 +134,7 @@ class Rebase:
         (file, number), pages = wanted
         async with self._faults.files.lock:
             pages &= ~self._spilled.pages_of((file, number))
-            file.unsaved[number] = file.unsaved.get(number, 0) | pages
+            mark_unsaved((file, number), pages)
         await self._faults.fetch_pages(file, number, pages)
 
     def _adopt(self, extent: Extent) -> None:

@@ -76,7 +76,7 @@ class SpilledPages:
     @property
     def permanent(self) -> int:
         """Estimate how many of the bytes spilled to storage nodes belong to permanent, not temporary, files."""
-        return self.size * self._counts[False] // max(1, self._counts.total())
+        return self.size * self._counts[False] // max(1, self.page_count)
 
     @property
     def page_count(self) -> int:
