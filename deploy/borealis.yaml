@@ -2015,7 +2015,7 @@ spec:
                         roll back to it. Without it, the cluster writes the newest formats as soon as all its pods can read
                         them. Setting it later converts nothing that is already stored.
                       type: string
-                      enum: ["0.3.0"]
+                      enum: ["0.3.0", "0.4.0"]
                     spillLimit:
                       description: >-
                         Maximum size of the changed pages and temporary files that one instance spills to the storage nodes,
@@ -3587,7 +3587,7 @@ metadata:
   labels:
     app.kubernetes.io/name: borealis-operator
     app.kubernetes.io/instance: borealis
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: borealis
 spec:
   podSelector:
@@ -3608,7 +3608,7 @@ metadata:
   labels:
     app.kubernetes.io/name: borealis-operator
     app.kubernetes.io/instance: borealis
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: borealis
 spec:
   minAvailable: 1
@@ -3626,7 +3626,7 @@ metadata:
   labels:
     app.kubernetes.io/name: borealis-operator
     app.kubernetes.io/instance: borealis
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: borealis
 ---
 # Source: borealis/templates/rbac.yaml
@@ -3637,7 +3637,7 @@ metadata:
   labels:
     app.kubernetes.io/name: borealis-operator
     app.kubernetes.io/instance: borealis
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: borealis
 rules:
   - apiGroups: [""]
@@ -3714,7 +3714,7 @@ metadata:
   labels:
     app.kubernetes.io/name: borealis-operator
     app.kubernetes.io/instance: borealis
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: borealis
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
@@ -3728,7 +3728,7 @@ metadata:
   labels:
     app.kubernetes.io/name: borealis-operator
     app.kubernetes.io/instance: borealis
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: borealis
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -3744,7 +3744,7 @@ metadata:
   labels:
     app.kubernetes.io/name: borealis-operator
     app.kubernetes.io/instance: borealis
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: borealis
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: borealis-operator}
 subjects:
@@ -3759,7 +3759,7 @@ metadata:
   labels:
     app.kubernetes.io/name: borealis-operator
     app.kubernetes.io/instance: borealis
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: borealis
 rules:
   - apiGroups: [coordination.k8s.io]
@@ -3775,7 +3775,7 @@ metadata:
   labels:
     app.kubernetes.io/name: borealis-operator
     app.kubernetes.io/instance: borealis
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: borealis
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: borealis-operator-lease}
 subjects:
@@ -3790,7 +3790,7 @@ metadata:
   labels:
     app.kubernetes.io/name: borealis-operator
     app.kubernetes.io/instance: borealis
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: borealis
 spec:
   replicas: 2
@@ -3803,7 +3803,7 @@ spec:
       labels:
         app.kubernetes.io/name: borealis-operator
         app.kubernetes.io/instance: borealis
-        app.kubernetes.io/version: "0.4.0"
+        app.kubernetes.io/version: "0.5.0"
         app.kubernetes.io/part-of: borealis
       annotations:
         prometheus.io/scrape: "true"
@@ -3823,7 +3823,7 @@ spec:
       terminationGracePeriodSeconds: 10
       containers:
         - name: operator
-          image: borealis/operator:0.4.0
+          image: borealis/operator:0.5.0
           imagePullPolicy: Never
           command: ["borealis-operator"]
           args:
@@ -3840,7 +3840,7 @@ spec:
             timeoutSeconds: 3
           env:
             - name: BOREALIS_ENGINE_IMAGES
-              value: "{\"15\":\"borealis/engine:15-0.4.0\",\"16\":\"borealis/engine:16-0.4.0\",\"17\":\"borealis/engine:17-0.4.0\",\"17-postgis\":\"borealis/engine-postgis:17-0.4.0\",\"18\":\"borealis/engine:18-0.4.0\",\"8.4\":\"borealis/engine-mysql:8.4-0.4.0\",\"9.7\":\"borealis/engine-mysql:9.7-0.4.0\"}"
+              value: "{\"15\":\"borealis/engine:15-0.5.0\",\"16\":\"borealis/engine:16-0.5.0\",\"17\":\"borealis/engine:17-0.5.0\",\"17-postgis\":\"borealis/engine-postgis:17-0.5.0\",\"18\":\"borealis/engine:18-0.5.0\",\"8.4\":\"borealis/engine-mysql:8.4-0.5.0\",\"9.7\":\"borealis/engine-mysql:9.7-0.5.0\"}"
             - name: BOREALIS_DEFAULT_ENGINE_VERSION
               value: "17"
             # The operator's namespace and labels, for the NetworkPolicies of clusters; without them clusters get none.

@@ -24,7 +24,8 @@ FIRST = "4268e71"  # speaks version 3 of the log protocol
 V0_1 = "8091ae9"
 V0_2 = "46e0f9da"
 V0_3 = "2b0f6d74"
-LAST = V0_3  # the release from which users upgrade pod by pod; change it with each release
+V0_4 = "e61a35dc"
+LAST = V0_4  # the release from which users upgrade pod by pod; change it with each release
 ENV_COMMAND = "BOREALIS_TEST_COMMAND"
 
 

@@ -35,13 +35,13 @@ from borealis_local.supervisor import IMAGE
 
 from tests import releases
 from tests.mysql_examples import CASCADE
-from tests.releases import FIRST, LAST, ROOT, V0_1, V0_2, V0_3, Installation, extract, install_whole
+from tests.releases import FIRST, LAST, ROOT, V0_1, V0_2, V0_3, V0_4, Installation, extract, install_whole
 from tools.reference.formats import EARLIER_RELEASES
 
 pytestmark = [pytest.mark.postgres, pytest.mark.long]
 SPEC = DatabaseSpec(master_username="app", master_password="a password", database_name="app", digest="d")
 EVERY = range(6)
-LEVELS = {V0_1: Level.TIME_TRAVEL, V0_2: Level.REGIONS, V0_3: Level.MAJOR_UPGRADE}
+LEVELS = {V0_1: Level.TIME_TRAVEL, V0_2: Level.REGIONS, V0_3: Level.MAJOR_UPGRADE, V0_4: Level.SAFEGUARDS}
 ATTACHED_TO_PAGES = r"attached in \S+ s from image [0-9a-f]{12}"  # and not from image 0
 HASTY = {names.ENV_HASTY_IMAGES: "true"}
 SNAPSHOTS = "/apis/borealis.dev/v1alpha1/namespaces/default/snapshots"
@@ -242,7 +242,7 @@ def run_python(release: str, code: str, *arguments: str) -> subprocess.Completed
     return subprocess.run([*python, "-c", code, *arguments], capture_output=True, text=True, check=False)
 
 
-@pytest.mark.parametrize(("commit", "name"), [(V0_2, "0.2.0"), (V0_3, "0.3.0")])
+@pytest.mark.parametrize(("commit", "name"), [(V0_2, "0.2.0"), (V0_3, "0.3.0"), (V0_4, "0.4.0")])
 def test_the_table_of_releases_has_what_their_code_reports(commit: str, name: str) -> None:
     [listed] = [each for each in EARLIER_RELEASES if each.name == name]
     code = "from borealis_engine.contract.versions import *; print(LOG_VERSIONS, int(max(Level)))"

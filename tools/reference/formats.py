@@ -27,6 +27,7 @@ EARLIER_RELEASES: Final = (
     Release(name="0.1.0", log_versions=(6,), level=Level.TIME_TRAVEL),
     Release(name="0.2.0", log_versions=(6, 7), level=Level.REGIONS),
     Release(name="0.3.0", log_versions=(6, 7), level=Level.MAJOR_UPGRADE),
+    Release(name="0.4.0", log_versions=(6, 7, 8), level=Level.SAFEGUARDS),
 )
 FEATURES: Final = {
     Level.FIRST: "one volume of PostgreSQL",
@@ -38,6 +39,7 @@ FEATURES: Final = {
     Level.RECOVERY: "resynchronization, and backtracks without a writer",
     Level.MAJOR_UPGRADE: "major version upgrades",
     Level.SAFEGUARDS: "a rehearsal of the drain of slots before a major upgrade, spilled pages, and image format 2",
+    Level.ASSURANCES: "storage nodes keep the spilled pages that only a writer has",
 }
 
 

@@ -23,9 +23,11 @@ class Level(IntEnum):
     RECOVERY = 6  # gets past log that cannot be replayed: by a resynchronization, or by a backtrack without a writer
     MAJOR_UPGRADE = 7  # reports the version of the data, and makes way for an upgrader
     SAFEGUARDS = 8  # has the features of 0.4.0
+    ASSURANCES = 9  # has the features of 0.5.0
 
 
-RELEASE_LEVELS: Final = {"0.3.0": Level.MAJOR_UPGRADE}  # of the releases that `spec.storage.compatibleWith` may name
+# Of the releases that `spec.storage.compatibleWith` may name
+RELEASE_LEVELS: Final = {"0.3.0": Level.MAJOR_UPGRADE, "0.4.0": Level.SAFEGUARDS}
 _UNREPORTED: Final = {Level.FIRST: (3,), Level.TIME_TRAVEL: (6,)}  # log versions of the releases that report none
 
 
