@@ -2015,7 +2015,7 @@ spec:
                         roll back to it. Without it, the cluster writes the newest formats as soon as all its pods can read
                         them. Setting it later converts nothing that is already stored.
                       type: string
-                      enum: ["0.3.0", "0.4.0"]
+                      enum: ["0.3.0", "0.4.0", "0.5.0"]
                     spillLimit:
                       description: >-
                         Maximum size of the changed pages and temporary files that one instance spills to the storage nodes,

@@ -5,6 +5,7 @@ import tomllib
 from importlib.metadata import version
 
 import yaml
+from borealis_engine.contract.versions import RELEASE_LEVELS, Level
 from borealis_manage.cli.main import app
 from typer.testing import CliRunner
 
@@ -20,6 +21,10 @@ def test_the_chart_and_every_image_have_the_version_of_the_package() -> None:
     tags = {(str(path), tag) for path, text in texts(".md", ".yaml").items() for tag in IMAGE.findall(text)}
     assert ("helm/borealis/values.yaml", VERSION) in tags
     assert {(path, tag) for path, tag in tags if tag != VERSION} == set()
+
+
+def test_a_cluster_can_stay_compatible_with_this_release_before_it_is_upgraded_to_the_next() -> None:
+    assert RELEASE_LEVELS[VERSION] == max(Level)
 
 
 def test_the_command_prints_its_version() -> None:

@@ -26,8 +26,9 @@ class Level(IntEnum):
     ASSURANCES = 9  # has the features of 0.5.0
 
 
-# Of the releases that `spec.storage.compatibleWith` may name
-RELEASE_LEVELS: Final = {"0.3.0": Level.MAJOR_UPGRADE, "0.4.0": Level.SAFEGUARDS}
+# Of the releases that `spec.storage.compatibleWith` may name. The present one is among them, because the field is set
+# before an upgrade, and is still set after a rollback.
+RELEASE_LEVELS: Final = {"0.3.0": Level.MAJOR_UPGRADE, "0.4.0": Level.SAFEGUARDS, "0.5.0": Level.ASSURANCES}
 _UNREPORTED: Final = {Level.FIRST: (3,), Level.TIME_TRAVEL: (6,)}  # log versions of the releases that report none
 
 
