@@ -44,6 +44,35 @@ os.rename("tables/5/moved", "tables/5/1")
         await cached.assert_complete()
 
 
+@pytest.mark.parametrize("room", [PAGE // 2, 3 * PAGE // 2])
+@pytest.mark.parametrize(
+    ("flags", "call"),
+    [
+        (0, "os.write(file, rest)"),
+        (0, "os.writev(file, [rest])"),
+        (0, "os.pwrite(file, rest, start + 3 * PAGE - len(rest))"),
+        (os.O_APPEND, "os.write(file, rest)"),
+    ],
+    ids=["write", "writev", "pwrite", "append"],
+)
+async def test_a_write_that_ends_in_the_middle_of_a_missing_page_can_be_continued(cached, flags, call, room):
+    """A limit of the file size cuts the first call short, as a full disk does."""
+    script = f"""
+from resource import RLIM_INFINITY, RLIMIT_FSIZE, setrlimit
+file = opened({FIRST!r}, {flags})
+start = os.fstat(file).st_size if {flags} else os.lseek(file, 5 * PAGE, os.SEEK_SET)
+rest = b"new" * PAGE
+setrlimit(RLIMIT_FSIZE, (start + {room}, RLIM_INFINITY))
+try: rest = rest[{call}:]
+except OSError as error: assert error.errno == errno.ENOSPC
+setrlimit(RLIMIT_FSIZE, (RLIM_INFINITY, RLIM_INFINITY))
+assert {call} == len(rest) > 0
+assert os.pread(file, 3 * PAGE, start) == b"new" * PAGE
+"""
+    async with cached.serve():
+        await cached.run(script)
+
+
 async def test_pages_go_only_once_no_call_is_under_way(cached):
     """A call of a process that has died does not count."""
     await cached.faults.fetch_pages(cached.file(), 0, 1)

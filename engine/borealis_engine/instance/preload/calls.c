@@ -269,15 +269,24 @@ static uint64_t find_written_place(const struct call *call, int fd) {
   return place != end && fcntl(fd, F_GETFL) & O_APPEND ? end : place;
 }
 
+/* As `count_whole`, and move the file offset back. An append meets no missing page, and must not repeat any bytes. */
+static ssize_t count_whole_here(const struct call *call, int fd, ssize_t written) {
+  if (call->start >= (uint64_t)call->info.st_size) return written;
+  ssize_t done = count_whole(call, call->start, written, call->end - call->start);
+  if (done != written) lseek(fd, (off_t)call->start + (done > 0 ? done : 0), SEEK_SET);
+  return done;
+}
+
 #define WRITE_HERE(name, parameters, arguments, size) \
   ssize_t name parameters { \
     NEXT(name); \
     struct call call = inspect(fd, NULL); \
     uint64_t start = call.lazy ? find_written_place(&call, fd) : 0; \
     if (admit(&call, fd, start, start + size)) return -1; \
-    ssize_t done = next arguments; \
+    ssize_t written = next arguments; \
+    ssize_t done = count_whole_here(&call, fd, written); \
     settle(&call, start + (done > 0 ? (uint64_t)done : 0)); \
-    if (done > 0 && call.known) note_whole(&call.info); \
+    if (written > 0 && call.known) note_whole(&call.info); \
     return done; \
   }
 WRITE_HERE(write, (int fd, const void *data, size_t size), (fd, data, size), size)
