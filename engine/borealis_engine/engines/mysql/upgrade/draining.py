@@ -40,7 +40,12 @@ async def rehearse_drain(sessions: Sessions) -> float:
     Raise ConsumersBehind if a consumer does not catch up in time.
     """
     began = time.monotonic()
-    await _await_consumers(sessions, REHEARSAL_S)
+    lagging = await _find_lagging(sessions)
+    while lagging:
+        if time.monotonic() > began + REHEARSAL_S:
+            raise _describe_lag(lagging, REHEARSAL_S)
+        await asyncio.sleep(POLL_S)
+        lagging &= await _find_lagging(sessions)
     return time.monotonic() - began
 
 
@@ -53,7 +58,6 @@ async def drain_consumers(sessions: Sessions, variables: Variables, seconds: flo
         return
     try:
         await _stop_commits(sessions, variables, seconds)
-        await asyncio.sleep(POLL_S)  # a dump thread shows its old state until the last commit has woken it
         await _await_consumers(sessions, seconds)
     except InstanceError:
         await variables.resume_commits()
@@ -75,16 +79,22 @@ async def _stop_commits(sessions: Sessions, variables: Variables, seconds: float
 
 
 async def _await_consumers(sessions: Sessions, seconds: float) -> None:
+    """Wait until no consumer lags in two polls in a row. One poll may miss a consumer that is reconnecting."""
     deadline = time.monotonic() + seconds
-    lagging = await _find_lagging(sessions)
-    while lagging:
-        if time.monotonic() > deadline:
-            raise ConsumersBehind(
-                f"these binlog consumers have not caught up within {seconds:.0f} s: {', '.join(sorted(lagging))}; let "
-                "them catch up, or disconnect them. With spec.binlogRetention, they can resume after the upgrade"
-            )
-        await asyncio.sleep(POLL_S)
-        lagging &= await _find_lagging(sessions)
+    current_polls = 0
+    while current_polls < 2:
+        await asyncio.sleep(POLL_S)  # a dump thread shows its old state until the last commit has woken it
+        lagging = await _find_lagging(sessions)
+        if lagging and time.monotonic() > deadline:
+            raise _describe_lag(lagging, seconds)
+        current_polls = 0 if lagging else current_polls + 1
+
+
+def _describe_lag(lagging: set[str], seconds: float) -> ConsumersBehind:
+    return ConsumersBehind(
+        f"these binlog consumers have not caught up within {seconds:.0f} s: {', '.join(sorted(lagging))}; let "
+        "them catch up, or disconnect them. With spec.binlogRetention, they can resume after the upgrade"
+    )
 
 
 async def _find_lagging(sessions: Sessions) -> set[str]:
