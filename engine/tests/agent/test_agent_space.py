@@ -12,7 +12,7 @@ from borealis_engine.contract import names
 from borealis_engine.contract.status import DatabaseSpec, Role, StorageState
 from borealis_engine.instance.agent.free_space import BEYOND_S
 from borealis_engine.testing import StorageNodes
-from borealis_engine.testing.agents import Agent
+from borealis_engine.testing.agents import Agent, ask
 from borealis_engine.testing.dialect import Dialect
 from borealis_engine.testing.pages import fake_image
 from borealis_engine.testing.waiting import eventually
@@ -210,3 +210,25 @@ async def test_a_page_image_that_fills_small_claims_causes_no_failover(small: Sm
         await small.on_writer(f"select pg_sleep({BEYOND_S + 2})", BEGIN, "insert into numbers values (1)", "commit")
     status = await writer.status()
     assert (status.role, status.epoch, bool(status.full)) == (Role.WRITER, epoch, True)
+
+
+@pytest.mark.engine("mysql")
+@pytest.mark.parametrize("holding", ["lock tables other write", "update other set i = 2 where sleep(600)"])
+async def test_a_session_that_has_changed_no_row_cannot_keep_a_full_volume_writable(
+    small: Small, dialect: Dialect, holding: str
+) -> None:
+    await small.on_writer("create table other (i int primary key)", "insert into other values (1)")
+    held = "select 1 from performance_schema.metadata_locks where object_name = 'other'"
+
+    async def is_read_only() -> bool:
+        return await ask(small.writer, SPEC, "select @@read_only") == [(1,)]
+
+    async with await small.writer.connect(SPEC) as holder:
+        running = asyncio.gather(holder.execute(holding), return_exceptions=True)
+        await eventually(lambda: ask(small.writer, SPEC, held))
+        await small.claim(64 * MIB)
+        await small.writer.until(lambda status: bool(status.full))
+        await eventually(is_read_only, every=0.3)
+        await running
+    with pytest.raises(dialect.read_only_error):
+        await small.on_writer("insert into numbers values (1)")

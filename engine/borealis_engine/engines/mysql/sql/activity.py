@@ -28,11 +28,14 @@ _SESSIONS: Final = f"""
     select processlist_command, processlist_state, state <=> 'ACTIVE' from performance_schema.threads
     left join performance_schema.events_transactions_current using (thread_id) where {IS_CLIENT.format("threads")}
 """
+# DDL, LOCK TABLES ... WRITE and any running write hold the global lock for which SET GLOBAL read_only waits
 _WRITERS: Final = f"""
-    select processlist_id, trx_id from information_schema.innodb_trx
-    join performance_schema.threads on processlist_id = trx_mysql_thread_id
-    where {IS_CLIENT.format("threads")} and trx_rows_modified > 0 and not processlist_state <=> '{COMMITTING}'
-      and trx_started <= now() - interval %s second
+    select processlist_id, coalesce(trx_id, owner_event_id) from performance_schema.threads
+    left join information_schema.innodb_trx on trx_mysql_thread_id = processlist_id and trx_rows_modified > 0
+    left join performance_schema.metadata_locks on owner_thread_id = thread_id and not @@global.read_only
+        and object_type = 'GLOBAL' and lock_type = 'INTENTION_EXCLUSIVE' and lock_status = 'GRANTED'
+    where {IS_CLIENT.format("threads")} and not processlist_state <=> '{COMMITTING}'
+      and (trx_started <= now() - interval %s second or owner_thread_id is not null and processlist_time >= %s)
 """
 
 
@@ -62,16 +65,15 @@ class OpenWrites:
         self._cancelled = cancelled
 
     async def cancel(self, *, older_than: float, everybody: bool, reason: str) -> None:
-        """Cancel the transactions that have changed rows and are older than `older_than` seconds.
+        """Cancel what is older than `older_than` seconds and has changed rows, or keeps `read_only` from being set.
 
-        A later call terminates their sessions if they stay open. `reason` is logged. `everybody`, which asks to cancel
-        transactions without writes too, is ignored on MySQL.
+        A later call terminates the sessions that persist. `reason` is logged. `everybody` makes no difference, because
+        no client of a read-only mysqld adds to the binlog.
         """
         now = asyncio.get_running_loop().time()
         cancelled = self._cancelled
-        writers = {
-            (session, number) for session, number in await self._sessions.rows(_WRITERS, (math.ceil(older_than),))
-        }
+        seconds = math.ceil(older_than)
+        writers = {(session, number) for session, number in await self._sessions.rows(_WRITERS, (seconds, seconds))}
         new = writers - cancelled.keys()
         stubborn = {each for each in writers - new if now - cancelled[each] > PATIENCE_S}
         for each in cancelled.keys() - writers:
