@@ -11,7 +11,7 @@ operator:
   # Pull policy of the operator's image.
   pullPolicy: IfNotPresent
   # One replica is active, and the others wait for its Lease. They take over immediately when it shuts down, or 4 to 8 s after
-  # it is killed. The databases continue to serve, but a failover during those seconds is delayed.
+  # it is killed. The databases continue to serve, and a standby moves their endpoints if a writer fails meanwhile.
   replicas: 2
   podDisruptionBudget:
     # Keeps one replica running during a drain. The budget is created only if there are at least two replicas.
@@ -30,7 +30,7 @@ operator:
   nodeSelector: {}
   # Tolerations of the operator's pods.
   tolerations: []
-  # Affinity of the operator's pods. The replicas always prefer different Kubernetes nodes.
+  # Affinity of the operator's pods. The replicas always prefer different Kubernetes nodes, and by default different zones.
   affinity: {}
   # PriorityClass of the operator's pods.
   priorityClassName: ""

@@ -110,6 +110,16 @@ spec:
       {{- end }}
       {{- with .Values.operator.affinity }}
       affinity: {{- toYaml . | nindent 8 }}
+      {{- else }}
+      # A spread constraint for zones would disable the one below on nodes that have no zone.
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: topology.kubernetes.io/zone
+                labelSelector:
+                  matchLabels: {{- include "borealis.selector" . | nindent 20 }}
       {{- end }}
       topologySpreadConstraints:
         - maxSkew: 1

@@ -1,4 +1,4 @@
-"""Leader election among operator replicas: only the Lease's holder works, and it exits if it may have lost it.
+"""Leader election among operator replicas: only the Lease's holder reconciles, and it exits if it may have lost it.
 
 The holder renews every second and gives up after two thirds of the lease duration, so it stops before another operator
 can take over. A standby measures expiry on its own clock, from when it first saw the record, so clocks need not agree.
@@ -6,7 +6,7 @@ can take over. A standby measures expiry on its own clock, from when it first sa
 
 import asyncio
 import logging
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Final
@@ -20,6 +20,7 @@ log = logging.getLogger(__name__)
 DURATION_S: Final = 6.0
 # Under a third of the lease, since a holder whose renewal fails late keeps working this much longer
 RETRY_S: Final = 1.0
+OVERDUE_S: Final = 1.5  # a standby has seen the same record three times
 
 
 class LeaseLost(KubeError):
@@ -37,12 +38,19 @@ class Lease:
     _record: Object | None = None  # as written last; None until this operator has held the Lease
     _seen: tuple[str, float] = ("", 0.0)  # resourceVersion of another holder's record, and when it was first seen
 
-    async def acquire(self) -> None:
-        """Wait until this operator holds the Lease."""
+    async def acquire(self, on_refusal: Callable[[bool], Awaitable[None]] | None = None) -> None:
+        """Wait until this operator holds the Lease.
+
+        After each attempt that finds another holder, call `on_refusal` with whether that holder's renewal is overdue.
+        """
         while True:
+            now = asyncio.get_running_loop().time()
             try:
-                if await self._try(asyncio.get_running_loop().time()):
+                if await self._try(now):
                     return
+                version, seen_at = self._seen
+                if on_refusal and version:
+                    await on_refusal(now - seen_at > OVERDUE_S)
             except KubeDown as error:
                 log.warning("cannot reach the Kubernetes API to acquire the leader Lease, will retry: %s", error)
             await asyncio.sleep(RETRY_S)

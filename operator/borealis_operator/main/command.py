@@ -10,7 +10,7 @@ import socket
 import sys
 import time
 import uuid
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -43,6 +43,7 @@ from borealis_operator.observe.links import AgentLinks
 from borealis_operator.reconcile.metrics import LEADER
 from borealis_operator.reconcile.reconciler import Reconciler
 from borealis_operator.reconcile.removal import Remover
+from borealis_operator.reconcile.standby import Standby
 from borealis_operator.reconcile.wakeups import Wakeups
 
 log = logging.getLogger(__name__)
@@ -140,7 +141,8 @@ async def serve(options: Options, catalogue: Catalogue) -> None:
         async with probes:
             await wait_for_api(api, options)
             health.ready = True
-            await lead(options, catalogue, api, health)
+            async with open_wiring(catalogue) as wiring:
+                await lead(options, wiring, api, health)
     finally:
         await api.close()
 
@@ -167,18 +169,28 @@ async def wait_for_api(api: ApiServer, options: Options) -> None:
         await asyncio.sleep(POLL_S)
 
 
-async def lead(options: Options, catalogue: Catalogue, api: ApiServer, health: Health) -> None:
+async def lead(options: Options, wiring: Wiring, api: ApiServer, health: Health) -> None:
     """Acquire the leader election Lease, run the operator's Kopf handlers, and release the Lease when they stop."""
     holder = f"{socket.gethostname()}_{uuid.uuid4().hex[:8]}"
     lease = Lease(kube=api, namespace=options.lease_namespace, name=options.lease_name, holder=holder)
-    await lease.acquire()
+    standby = Standby(reconciler=wiring.reconciler, wakeups=wiring.wakeups, namespaces=options.namespaces)
+    try:
+        await lease.acquire(standby.follow_lease)
+    finally:
+        await standby.stop()
     log.info("operator %s holds the Lease %s/%s and is now active", holder, options.lease_namespace, options.lease_name)
     health.leading = True
     LEADER.set(1)
     keeper = asyncio.create_task(lease.keep(), name="lease")
     keeper.add_done_callback(_start_over)
     try:
-        await run_handlers(options, catalogue)
+        await kopf.operator(
+            registry=make_registry(wiring),
+            settings=make_settings(),
+            clusterwide=not options.namespaces,
+            namespaces=options.namespaces,
+            standalone=True,
+        )
     finally:
         keeper.remove_done_callback(_start_over)
         keeper.cancel()
@@ -189,8 +201,9 @@ async def lead(options: Options, catalogue: Catalogue, api: ApiServer, health: H
             log.info("could not release the leader Lease, leaving it to expire: %s", error)
 
 
-async def run_handlers(options: Options, catalogue: Catalogue) -> None:
-    """Run kopf with the operator's handlers until a signal."""
+@contextlib.asynccontextmanager
+async def open_wiring(catalogue: Catalogue) -> AsyncIterator[Wiring]:
+    """Yield the components that reconcile clusters, and close their connections afterwards."""
     api = await connect()  # not the client of the Lease, whose renewal must not wait behind passes
     wakeups: Wakeups[ClusterKey] = Wakeups()
 
@@ -203,15 +216,8 @@ async def run_handlers(options: Options, catalogue: Catalogue) -> None:
         kube=api, agents=links, catalogue=catalogue, wall=time.time, clock=time.monotonic, wake=wakeups.wake
     )
     remover = Remover(kube=api, agents=links, surroundings=reconciler.surroundings)
-    wiring = Wiring(wakeups=wakeups, reconciler=reconciler, remover=remover)
     try:
-        await kopf.operator(
-            registry=make_registry(wiring),
-            settings=make_settings(),
-            clusterwide=not options.namespaces,
-            namespaces=options.namespaces,
-            standalone=True,
-        )
+        yield Wiring(wakeups=wakeups, reconciler=reconciler, remover=remover)
     finally:
         await links.close()
         await api.close()

@@ -29,6 +29,7 @@ from borealis_operator.observe.expiry import first_expiry
 from borealis_operator.observe.port import Agents
 from borealis_operator.observe.source import with_origin
 from borealis_operator.observe.surroundings import SurroundingsCache
+from borealis_operator.plan.access.rerouting import rerouting_steps
 from borealis_operator.plan.actions import Action, AskPromotion
 from borealis_operator.plan.adoption.restored_disks import (
     explain_comparison,
@@ -120,6 +121,17 @@ class Reconciler:
             return min(FAILED_S * 2.0 ** min(self._crashes[key] - 1, 10), INVALID_S)
         self._crashes.pop(key, None)
         return delay
+
+    async def reroute(self, key: ClusterKey) -> None:
+        """Run the pass of an operator without the Lease (`reconcile.standby`). Raise OperatorError if it fails."""
+        CLUSTER.set(str(key))
+        with keep_place():
+            cluster, faults = self._parse(await self.kube.get("DBCluster", key.namespace, key.name))
+            if not cluster.status.epoch or cluster.deleting:
+                return
+            a = assess(await self._observe(cluster, faults))
+            if isinstance(decide_mode(a, has_unsaved_commits=False), Serving):
+                await self._execute(cluster, [*rerouting_steps(a)], a.facts.now)
 
     async def _once(self, key: ClusterKey) -> float:
         self.writers.begin_pass(key, self.agents)

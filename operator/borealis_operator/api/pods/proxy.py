@@ -18,6 +18,7 @@ PROXY_PODS: Final = 2
 # Role labels of proxy pods. The Service selects only SERVING.
 SERVING = "serving"
 DRAINING = "draining"
+UNREACHABLE = "unreachable"
 ANNOTATION_DRAINING: Final = f"{GROUP}/draining-since"  # on a pod: when it left the Service, in seconds since 1970
 MAX_POOL: Final = 5000
 MAX_CLIENTS: Final = 100_000

@@ -38,6 +38,22 @@ async def test_one_holds_and_the_other_waits_until_it_is_silent() -> None:
     assert spec(kube)["leaseTransitions"] == 2
 
 
+async def test_a_standby_learns_of_an_overdue_renewal_before_the_lease_expires(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def note(is_overdue: bool) -> None:
+        seen.append(is_overdue)
+        if is_overdue:
+            await (leader.acquire() if len(seen) == 2 else leader.release())
+
+    monkeypatch.setattr(leases, "DURATION_S", 60.0)
+    monkeypatch.setattr(leases, "OVERDUE_S", leases.RETRY_S / 2)
+    seen = list[bool]()
+    leader = claim(FakeKube(), "a")
+    await leader.acquire()
+    async with asyncio.timeout(5):
+        await claim(leader.kube, "b").acquire(note)
+    assert seen == [False, True, False, True]
+
+
 async def test_a_released_lease_is_taken_at_once() -> None:
     kube = FakeKube()
     first = claim(kube, "a")

@@ -71,3 +71,18 @@ async def test_an_operator_that_hears_nothing_deletes_no_proxy(running: Stage) -
         running.world.unplug(uid_of(running, name), silent_for=10 * SILENT_S)
     await running.reconciler.once(KEY)
     assert proxies(running) == pods
+
+
+async def test_an_unreachable_pod_leaves_the_service_but_never_the_last_one(running: Stage) -> None:
+    first, second = await enable(running)
+    storage = [f"{KEY.name}-storage-{number}" for number in range(3)]
+    for silent, serving in (
+        ([first], [second]),
+        ([first, second], [first, second]),
+        ([second], [first]),
+        ([], [first, second]),
+        ([first, *storage], [first, second]),  # the operator may be the one that is cut off
+    ):
+        running.world.unplugged = {uid_of(running, pod): 2.0 for pod in silent}
+        await running.reconciler.once(KEY)
+        assert (proxies(running), proxies(running, "serving")) == ([first, second], serving), silent

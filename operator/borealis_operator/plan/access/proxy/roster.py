@@ -10,14 +10,14 @@ from dataclasses import dataclass
 from typing import Final
 
 from borealis_operator.api.fields import section
-from borealis_operator.api.pods.proxy import ANNOTATION_DRAINING, DRAINING, PROXY_PODS
+from borealis_operator.api.pods.proxy import ANNOTATION_DRAINING, DRAINING, PROXY_PODS, UNREACHABLE
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.pod_replacement import find_certain_loss
 from borealis_operator.plan.instances.quota import find_wrong_fields
 from borealis_operator.plan.restarts import describe_stall, describe_upgrade, find_opening, find_outdated
 from borealis_operator.render.proxy import request_proxy_pod
 
-SILENT_S: Final = 60.0  # long, since an unreachable pod may still serve clients, and its readiness probe acts sooner
+SILENT_S: Final = 60.0  # long, since an unreachable pod may still serve clients, and it leaves the Service sooner
 DRAIN_S: Final = 3600.0  # pools of applications renew their connections sooner: HikariCP after 30 minutes
 UNLISTED_S: Final = 10.0  # how long kube-proxy may still route new clients to a pod that has left the Service
 PROXY_CHANGED: Final = "spec.proxy.resources or the placement in spec.instance has changed"
@@ -30,6 +30,7 @@ class Roster:
     staying: tuple[Pod, ...] = ()  # at most PROXY_PODS; new ones make up for the rest
     relieved: tuple[Pod, ...] = ()  # they leave the Service now
     waiting: tuple[Pod, ...] = ()  # they leave it once their successors are ready
+    unreachable: tuple[Pod, ...] = ()  # those of `staying` and `waiting` that get no new clients until they answer
     draining: tuple[Pod, ...] = ()
     deleted: tuple[tuple[Pod, str], ...] = ()  # each with the reason
 
@@ -38,7 +39,7 @@ def plan_roster(facts: Facts, *, heard: int) -> Roster:
     """Decide which proxy pods keep serving, which stop accepting new clients, and which are deleted.
 
     `heard` is the number of volume members that the operator can reach. With fewer than a write quorum, the operator
-    may itself be cut off, so it does not delete a proxy for being unresponsive.
+    may itself be cut off, so it neither unlists nor deletes a proxy for being unresponsive.
     """
     present = sorted((pod for pod in facts.proxies if not pod.terminating), key=lambda pod: (pod.created, pod.name))
     deleted = {pod.name: (pod, why) for pod in present if (why := _find_end(facts, pod, heard))}
@@ -49,10 +50,14 @@ def plan_roster(facts: Facts, *, heard: int) -> Roster:
     zones = [pod.zone for pod in staying if is_listed(facts, pod)]
     spare = sorted((pod for pod in listed if pod not in staying), key=lambda pod: pod.zone not in zones)
     relieved = max(len(zones) + len(spare) - PROXY_PODS, 0) if zones else 0
+    waiting = spare[relieved:]
+    lasting = (*staying, *waiting)
+    may_unlist = heard >= facts.write_quorum and any(is_listed(facts, pod) for pod in lasting)
     return Roster(
         staying=tuple(staying),
         relieved=tuple(spare[:relieved]),
-        waiting=tuple(spare[relieved:]),
+        waiting=tuple(waiting),
+        unreachable=tuple(filter(_is_unreachable, lasting)) if may_unlist else (),
         draining=tuple(pod for pod in kept if pod.role == DRAINING),
         deleted=tuple(deleted.values()),
     )
@@ -75,6 +80,13 @@ def find_changed_proxies(facts: Facts, pods: Sequence[Pod]) -> list[Pod]:
     """Return the proxy pods in `pods` that were created with different settings than the spec has now."""
     request = request_proxy_pod(facts.cluster)
     return [pod for pod in pods if not request.is_met_by(facts.live("Pod", pod.name) or {})]
+
+
+def _is_unreachable(pod: Pod) -> bool:
+    """Return whether connections to a pod would hang. Kubernetes lists the pods of a dead node for 40 s or more."""
+    if pod.role == UNREACHABLE:
+        return not pod.answers  # a new operator does not suspect it yet
+    return pod.agent.suspect and not pod.agent.refused
 
 
 def _find_end(facts: Facts, pod: Pod, heard: int) -> str:

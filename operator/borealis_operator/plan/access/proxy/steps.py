@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from borealis_engine.contract.volume import VolumeConfig
 
 from borealis_operator.api.names import LABEL_ROLE, PROXY, proxy_pod_name, proxy_service, proxy_settings_name
-from borealis_operator.api.pods.proxy import ANNOTATION_DRAINING, DRAINING, PROXY_PODS, SERVING
+from borealis_operator.api.pods.proxy import ANNOTATION_DRAINING, DRAINING, PROXY_PODS, SERVING, UNREACHABLE
 from borealis_operator.plan.access.proxy.assessment import ProxyAssessment
 from borealis_operator.plan.access.proxy.roster import Roster
 from borealis_operator.plan.access.services import ensure_service
@@ -47,6 +47,14 @@ def proxy_steps(a: ProxyAssessment, *, idle: bool = False) -> Iterator[Action]:
         yield from _make_pods(facts, a.roster, facts.volume.config)
 
 
+def listing_steps(roster: Roster) -> Iterator[Patch]:
+    """Label the pods that are to serve, so that the Service selects them, and then the unreachable ones."""
+    serving = [pod for pod in (*roster.staying, *roster.waiting) if pod not in roster.unreachable]
+    for role, pods in ((SERVING, serving), (UNREACHABLE, roster.unreachable)):
+        body = {"metadata": {"labels": {LABEL_ROLE: role}}}
+        yield from (Patch(kind="Pod", name=pod.name, body=body) for pod in pods if pod.role != role)
+
+
 def _retire_pods(facts: Facts, roster: Roster) -> Iterator[Action]:
     """Delete the proxy pods that `roster` marks for deletion, and label the remaining ones as serving or draining.
 
@@ -55,9 +63,7 @@ def _retire_pods(facts: Facts, roster: Roster) -> Iterator[Action]:
     for pod, reason in roster.deleted:
         event = Announce(reason="ProxyPodDeleted", message=f"{pod.name} is deleted: {reason}")
         yield InOrder(parts=(Delete(kind="Pod", name=pod.name, uid=pod.uid), event))
-    for pod in (*roster.staying, *roster.waiting):
-        if pod.role != SERVING:
-            yield Patch(kind="Pod", name=pod.name, body={"metadata": {"labels": {LABEL_ROLE: SERVING}}})
+    yield from listing_steps(roster)
     for pod in roster.relieved:
         labels = {LABEL_ROLE: DRAINING, LABEL_EVICTABLE: "true"}
         metadata = {"labels": labels, "annotations": {ANNOTATION_DRAINING: str(int(facts.now))}}
