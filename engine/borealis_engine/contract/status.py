@@ -177,6 +177,7 @@ class ResyncStatus(JsonValue):
 
     running: bool  # the writer has stopped serving, and its pod has the only complete copy
     message: str  # the current step, or why it waits
+    failed: bool = False  # it is `running`, but pages are lost or damaged, so no further attempt is made
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -366,7 +367,9 @@ class StorageStatus(JsonValue):
     repaired: int = 0  # damaged ranges repaired since the process started
     images: tuple[ImageStatus, ...] = ()  # oldest first
     page_bytes: int = 0  # of `bytes_used`: blobs
-    spilled_bytes: int = 0  # of `bytes_used`: instances' private blobs; log and page images take priority over them
+    spilled_bytes: int = 0  # of `bytes_used`: instances' private blobs
+    protected_bytes: int = 0  # of `spilled_bytes`: those of writers, which the log and page images cannot displace
+    orphaned_bytes: int = 0  # of `protected_bytes`: their writer has stopped renewing its lease
     spill_headroom: int = 0  # free bytes below which it refuses private blobs; 0 while no instance spills here
     pages_missing: int = 0  # blobs that belong on this node and are not here yet
     pages_leaving: int = 0  # blobs that are here and belong on other nodes now
@@ -394,6 +397,8 @@ class Claim(JsonValue):
     def __post_init__(self) -> None:
         if type(self.size) is not int or self.size <= 0:
             raise ValueError("size must be a number of bytes above 0")
+
+    frees_orphans: bool = False  # no pod has a writer's files, so a storage node may delete its `orphaned_bytes` now
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

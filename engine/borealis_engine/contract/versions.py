@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from enum import IntEnum
 from typing import Final
 
-LOG_VERSIONS: Final = (6, 7, 8)  # of the log protocol that this release speaks, oldest first and without a gap
+LOG_VERSIONS: Final = (6, 7, 8, 9)  # of the log protocol that this release speaks, oldest first and without a gap
 
 
 class Level(IntEnum):

@@ -143,6 +143,8 @@ async def _hold_to(storage: StorageNode, body: bytes) -> Reply:
     except (AttributeError, TypeError, ValueError) as error:
         return Reply(status=400, body={"error": f"not a Claim: {error}"})
     storage.hold_to(claim)
+    if claim.frees_orphans and storage.shell.spill is not None:
+        await asyncio.to_thread(storage.shell.spill.release_orphans)
     return Reply(status=200)
 
 

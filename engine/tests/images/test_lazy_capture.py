@@ -144,3 +144,5 @@ async def test_the_next_process_captures_the_spilled_pages_of_a_killed_one(cache
     reopened = await ChangedFiles.reopen(cached.path, changes.scratch, TOY, cached.images.read, None, MemorySpill)
     image = await assert_captured(cached, reopened.begin_capture(reopened.directory.lazy_files(), None))
     assert len(image.manifest.blobs.keys() - cached.cache.image.manifest.blobs.keys()) == 1
+    with pytest.raises(AssertionError, match="would evict dirty pages"):
+        await reopened.directory.cache.serve(halt=None).__aenter__()

@@ -40,11 +40,14 @@ class Site:
         self.now = 1000.0
         self.config = VolumeConfig(cluster_uid="u", generation=Generation(1), revision=1, sealed=True, members=SIX)
         self.blobs = Blobs(FakeDisk())
+        self.protected = frozenset()
         self.inventory = self.restart()
 
     def restart(self) -> PageInventory:
         """Begin anew with what is on the disk."""
-        self.inventory = PageInventory(self.blobs, SIX[0].id, lambda: self.config, clock=lambda: self.now)
+        self.inventory = PageInventory(
+            self.blobs, SIX[0].id, lambda: self.config, protected=lambda: self.protected, clock=lambda: self.now
+        )
         return self.inventory
 
     def upload(self, data: bytes, name: str) -> None:
@@ -316,6 +319,19 @@ async def test_makers_are_answered_while_garbage_goes(site: Site, monkeypatch: p
     thread.stop()
     assert len(gone) > 20
     assert max(gone) <= 2
+
+
+def test_the_image_of_a_writer_stays_however_long_its_agent_is_silent(site: Site) -> None:
+    old = site.image(1)
+    new = site.image(2)
+    site.protected = frozenset([old.name])
+    for each in (old, new):
+        site.inventory.publish(each.name, complete=True)
+    site.retain(new)
+    site.now += 2 * GRACE_S
+    assert old.name in site.clean()
+    site.protected = frozenset()
+    assert old.name not in site.clean()
 
 
 def test_a_lent_image_stays_whatever_the_leader_says(site: Site) -> None:

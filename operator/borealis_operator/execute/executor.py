@@ -193,7 +193,8 @@ class Executor:
                 case do.PushVolume():
                     await self.agents.push_volume(action.pod.uid, action.config)
                 case do.SetClaim():
-                    await self.agents.set_claim(action.pod.uid, Claim(size=action.size))
+                    claim = Claim(size=action.size, frees_orphans=action.frees_orphans)
+                    await self.agents.set_claim(action.pod.uid, claim)
                 case do.AskPromotion():
                     await self.agents.promote(action.pod.uid, succeeds=action.succeeds, predecessor=action.predecessor)
                 case do.AskResignation():

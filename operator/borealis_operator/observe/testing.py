@@ -198,7 +198,8 @@ class FakeWorld:
             self.statuses[uid] = replace(status, cache=replace(status.cache, claim=claim.size))
         else:
             assert isinstance(status, StorageStatus)
-            self.statuses[uid] = replace(status, claim=claim.size)
+            orphaned = 0 if claim.frees_orphans else status.orphaned_bytes
+            self.statuses[uid] = replace(status, claim=claim.size, orphaned_bytes=orphaned)
 
     async def promote(self, uid: str, *, succeeds: int = 0, predecessor: str = "") -> None:
         """Simulate the election of an instance, which becomes the writer at the next `run`.

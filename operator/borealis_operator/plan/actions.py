@@ -125,6 +125,7 @@ class SetClaim:
 
     pod: Pod
     size: int
+    frees_orphans: bool = False  # see `Claim`
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -315,7 +315,7 @@ class MysqlServer:
         if not is_current:
             await _mark_branch(self.sessions)
         await self.sessions.aclose()
-        await self.process.shut_down(SHUT_DOWN_S)
+        await self.process.shut_down(None if is_current else SHUT_DOWN_S)  # a writer's files may be the only copy
         if self.process.alive or self.process.died.result():
             raise ServerDied("MySQL did not shut down cleanly")
         await asyncio.to_thread(drop_redo, self._data)

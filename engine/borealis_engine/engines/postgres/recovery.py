@@ -43,13 +43,13 @@ async def flush_buffers(address: SqlAddress) -> None:
         log.warning("could not run a checkpoint before the shutdown, which will take longer: %s", error)
 
 
-async def shut_down(process: ServerProcess, data: Path) -> Lsn:
+async def shut_down(process: ServerProcess, data: Path, *, is_writer: bool = False) -> Lsn:
     """Shut PostgreSQL down, and return the LSN of its checkpoint: no page has a higher one.
 
     Raise ServerDied if pg_control shows no shutdown checkpoint. The exit status is ignored, because the agent stops a
     writer forcibly as soon as its last WAL has reached the volume.
     """
-    await process.shut_down(SHUT_DOWN_S)
+    await process.shut_down(None if is_writer else SHUT_DOWN_S)  # a writer's files may be the only copy
     if process.alive:
         raise ServerDied(f"PostgreSQL did not shut down within {SHUT_DOWN_S:g} s")
     try:

@@ -337,7 +337,7 @@ class PostgresServer:
         else:
             with sql_errors():
                 await recovery.disable_subscriptions(self.sql_address)
-        checkpoint = await recovery.shut_down(self.process, self._data)
+        checkpoint = await recovery.shut_down(self.process, self._data, is_writer=is_current)
         await stop_tasks(*self._watches)  # pg_upgrade renames files that they read
         return checkpoint
 

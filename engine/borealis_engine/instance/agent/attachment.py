@@ -23,6 +23,7 @@ from borealis_engine.contract.volume import Epoch, Lsn, Member, format_lsn
 from borealis_engine.instance.agent.cache_report import CacheReport
 from borealis_engine.instance.agent.counters import Counters
 from borealis_engine.instance.agent.damage import REPAIR, DamageRepair
+from borealis_engine.instance.agent.only_copy import RESTART
 from borealis_engine.instance.agent.replay.crashes import ReplayCrashes
 from borealis_engine.instance.agent.replay.following import Following
 from borealis_engine.instance.agent.replay.limits import LimitWatch
@@ -184,7 +185,7 @@ class Attachment:
             stale_plans=self._stale_plans,
             login_faults=tuning.logins.faults,
             progress=describe_progress(),
-            faults=describe_faults() | ({REPAIR: self.repair.fault} if self.repair.fault else {}),
+            faults=describe_faults() | _list_faults(self),
             protocol=PROTOCOL,
             log_versions=LOG_VERSIONS,
             message=self.state.message,
@@ -212,7 +213,7 @@ class Attachment:
         stopped = seen.standstill.reason, self.replay_error
         others = self._members.config.version, self.is_disk_full, self.replica and self.replica.server.consumers
         replay = seen.progress.receive, seen.progress.replay, seen.progress.differing, seen.progress.compared_at
-        return replay, seen.lag_seconds, stopped, pages, others, self.cache_report.progress
+        return replay, seen.lag_seconds, stopped, pages, others, self.cache_report.progress, _list_faults(self)
 
     @property
     def is_disk_full(self) -> bool:
@@ -516,6 +517,12 @@ async def _await_first(replica: Replica | None, over: asyncio.Future[None], even
     finally:
         for task in waiting:
             task.cancel()
+
+
+def _list_faults(attachment: Attachment) -> dict[str, str]:
+    replica = attachment.replica
+    faults = {REPAIR: attachment.repair.fault, RESTART: replica.only_copy.fault if replica else ""}
+    return {name: fault for name, fault in faults.items() if fault}
 
 
 def _note_silence(following: Following) -> None:

@@ -157,6 +157,8 @@ class DamageRepair:
         if blocker := find_blocker(lasting, self._replacements, time.time()):
             self._report(f"has stopped: {_describe(first)}, and {blocker}")
             return
+        if not await replica.only_copy.may_discard(_describe(first)):
+            return
         self._replacements = self._replacements.add([identify(*each) for each in lasting.items()], time.time())
         keep_value(self._file, self._replacements)
         reason = f"{_describe(first)}, so the instance restarts from a page image"

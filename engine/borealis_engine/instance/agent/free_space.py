@@ -20,6 +20,7 @@ from typing import Final
 
 from borealis_engine.contract.volume import Lsn, VolumeConfig
 from borealis_engine.instance.agent.write_limit import find_smallest_claim
+from borealis_engine.instance.images.cache.page_cache import MayDiscard, always_discard
 from borealis_engine.instance.sql_engine.writer import RunningWrites, Writer
 from borealis_engine.service.grid import sleep_on_grid
 from borealis_engine.service.rest import is_resting, sleep_or_rest, stir
@@ -41,6 +42,7 @@ BACK: Final = 1.5  # writing starts again with this multiple of the needed space
 OLD_S: Final = 1.0  # seconds; at first only older transactions are cancelled, since shorter ones end by themselves
 BEYOND_S: Final = 5.0  # seconds with log beyond the available space until the leadership ends
 FULL: Final = "the storage nodes have no space for more log: enlarge their claims"
+BEYOND: Final = f"the log exceeds the available space; {FULL}"
 IMAGE_SHARE: Final = 1 / 6  # maximum fraction of a PVC reserved for the next image; PVCs grow before that matters
 
 
@@ -158,17 +160,21 @@ class SpaceKeeper:
         start: Lsn,
         hold: Callable[[str], Awaitable[None]],
         image_space: Callable[[Lsn], int] = lambda end: 0,
+        *,
+        may_discard: MayDiscard = always_discard,
     ) -> None:
         """Create the free space monitor for a writer whose own log begins at the LSN `start`.
 
         `hold` makes the database read-only for the reason that it gets, and writable for an empty string.
-        `image_space` returns the bytes that have to stay free for an image of the log up to an LSN.
+        `image_space` returns the bytes that have to stay free for an image of the log up to an LSN. `may_discard`
+        has to agree before the writer steps down for lack of space.
         """
         self._writer = writer
         self._leadership = leadership
         self._start = start
         self._hold = hold
         self._image_space = image_space
+        self._may_discard = may_discard
         self._brake = Brake()
         self._held = False  # whether `_hold` has made the database read-only
         self._beyond: float | None = None  # since when there is log beyond the available space; None if there is none
@@ -207,13 +213,13 @@ class SpaceKeeper:
             self._held = stopped
         # The horizon may have fallen below log that is durable already
         beyond = stopped and horizon is not None and end > horizon and end > self._leadership.durable
-        self._end_leadership(now, beyond)
+        await self._end_leadership(now, beyond)
         pause = brake.choose_rest(usable)  # `watch_writes` waits only for what is left of LOOK_S
         await sleep_on_grid(pause)
         while pause == REST_S and is_resting() and self._leadership.horizon == horizon:
             await sleep_or_rest(REST_S, rest_s=REST_S)
 
-    def _end_leadership(self, now: float, beyond: bool) -> None:
+    async def _end_leadership(self, now: float, beyond: bool) -> None:
         """Step down as the writer if its log has been `beyond` the storage nodes' capacity for too long.
 
         The log that does not fit was never acknowledged, so a reader can take over without it. A writer that has stored
@@ -226,5 +232,5 @@ class SpaceKeeper:
             self._beyond = now
         if now - self._beyond < BEYOND_S:
             return
-        if self._leadership.durable - self._start > ALLOWANCE:
-            self._leadership.end(f"the log exceeds the available space; {FULL}", Cause.NO_SPACE)
+        if self._leadership.durable - self._start > ALLOWANCE and await self._may_discard(BEYOND):
+            self._leadership.end(BEYOND, Cause.NO_SPACE)

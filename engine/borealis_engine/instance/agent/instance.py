@@ -229,6 +229,7 @@ class Instance:
         if (writing := self.writing) is not None and not writing.leadership.ended.done():
             self._backtracker.request(request, writing.leadership)
             return True
+        self._resync.abandon_failed()
         is_stranded = self.attachment.is_stranded
         has_failed = self._failures.last is not None and self._state.role is Role.READER and not self._wanted.is_set()
         if not (isinstance(self._role, Reading) and (is_stranded or has_failed)) or self._members.config.is_secondary:
@@ -334,6 +335,7 @@ class Instance:
     async def drain(self, serving: asyncio.Task[None]) -> None:
         """Drain after SIGTERM. A reader serves until it has left the endpoints; a writer waits for a switchover."""
         if self._resync.is_running:
+            self._resync.abandon_failed()
             await asyncio.wait({serving})  # for as long as Kubernetes allows: no other pod has all commits
         elif isinstance(self._role, Writing):
             self._role = replace(self._role, departing=True)

@@ -9,6 +9,7 @@ from borealis_engine.contract.volume import Lsn
 from borealis_engine.instance.agent.attachment import Attachment
 from borealis_engine.instance.agent.back_pressure import BackPressure
 from borealis_engine.instance.agent.free_space import REST_S, SpaceKeeper, choose_image_space, refuses_spill
+from borealis_engine.instance.agent.only_copy import keep_protected
 from borealis_engine.instance.agent.optional_tasks import OptionalTasks
 from borealis_engine.instance.agent.recovery_point import RecoveryPoint
 from borealis_engine.instance.agent.replica import Replica
@@ -59,8 +60,17 @@ class Keepers:
         leadership = self._leadership
         members = self._members
         self._attachment.counters.note_new_writer(leadership.epoch, is_resume=self._attachment.state.paused)
+        only_copy = self._replica.only_copy
+        only_copy.note_promotion(leadership, members)
+        if (cache := self._replica.cache) is not None:
+            self._attachment.accompany(keep_protected(cache, leadership.epoch))
         space = SpaceKeeper(
-            writer, leadership, leadership.elected.result().end, self._hold_writing, self._find_image_space
+            writer,
+            leadership,
+            leadership.elected.result().end,
+            self._hold_writing,
+            self._find_image_space,
+            may_discard=only_copy.may_discard,
         )
         throttling = self._back_pressure.run(
             lambda: leadership.durable,

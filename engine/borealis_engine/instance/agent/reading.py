@@ -49,10 +49,14 @@ def start_replica_tasks(
     if cache is not None and (fence := server.fence) is not None:
         attachment.accompany(Rebasing(replica, cache, fence, attachment.choice).run(), request_images(cache, fence))
 
+    async def halt() -> None:
+        await replica.only_copy.await_discard("pages of its page image are lost")
+        await server.stop()
+
     async def warm() -> None:
         if active is not None:
             await active.wait()
-        warming = partial(warm_up, history=lambda: replica.records.history, halt=server.stop, fill_delay_s=fill_delay_s)
+        warming = partial(warm_up, history=lambda: replica.records.history, halt=halt, fill_delay_s=fill_delay_s)
         await warming(faults, attachment.choice, members, attachment.serving, on_warm=attachment.note_warm)
 
     attachment.accompany(warm())

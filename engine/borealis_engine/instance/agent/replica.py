@@ -12,6 +12,7 @@ from contextlib import AsyncExitStack
 from typing import Final
 
 from borealis_engine.contract.volume import Lsn
+from borealis_engine.instance.agent.only_copy import OnlyCopy
 from borealis_engine.instance.images.cache.page_cache import PageCache
 from borealis_engine.instance.images.changed_files import ChangedFiles
 from borealis_engine.instance.images.data_directory import DataDirectory
@@ -72,6 +73,7 @@ class Replica:
         self.server = engine.make_server(setup, configuration, data=self.data, image=image, records=self.records)
         self.directory: DataDirectory | None = None  # None until `lay_out`
         self.changes: ChangedFiles | None = None  # None until `note_changes`
+        self.only_copy = OnlyCopy()
         self._has_clients = configuration.purpose is Purpose.CLIENTS
         self._on_progress = on_progress
         self._stack = AsyncExitStack()  # closes the cache, and deletes the notes of changes
@@ -147,7 +149,13 @@ class Replica:
         """
         directory = self.directory or await self.lay_out()
         program = self.engine.program
-        serving = directory.serve_pages(program, self.setup.account, halt=self.server.stop, is_writer=self._is_writer)
+        serving = directory.serve_pages(
+            program,
+            self.setup.account,
+            halt=self.server.stop,
+            is_writer=self._is_writer,
+            may_discard=self.only_copy.may_discard,
+        )
         for_pages = await self._stack.enter_async_context(serving)
         variables = {**(environment or {}), **for_pages}
         if variables:  # all of them are for preloaded libraries

@@ -51,7 +51,8 @@ class Supervisor:
         while True:
             expected, cause = await self._run_once(stopping)
             unserved = 0 if self._attachment.state.served else unserved + 1
-            if self._attachment.crashes.error:  # a new process would fail there too, and report nothing meanwhile
+            if self._attachment.crashes.error or self._attachment.cache_report.ended_by:
+                # A new process would fail in the same way, and report nothing meanwhile
                 unserved = min(unserved, MAX_FAILED_STARTS - 1)
             is_planned = cause in (Cause.BACKTRACK, Cause.PAUSED)  # clients wait for the next incarnation
             if not stopping.is_set() and expected and unserved < MAX_FAILED_STARTS and not is_planned:

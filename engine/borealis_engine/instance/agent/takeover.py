@@ -9,8 +9,10 @@ from collections.abc import Coroutine
 from typing import Any, Final, TypeVar
 
 from borealis_engine.instance.agent.replica import Replica
+from borealis_engine.instance.images.cache.page_cache import LOST
 from borealis_engine.instance.sql_engine.server import Server
 from borealis_engine.instance.sql_engine.writer import Writer
+from borealis_engine.service.host.errors import PromotionFailed
 from borealis_engine.service.host.process import choose_grace
 from borealis_engine.volume.client.errors import Cause, LeadershipEnded
 from borealis_engine.volume.client.log.latency import Latency
@@ -45,6 +47,12 @@ async def prepare(replica: Replica, leadership: Leadership, elected: Elected) ->
     replica.server.process.died.add_done_callback(lambda _: leadership.end(replica.describe_end(), Cause.SERVER_DIED))
     replica.records.learn_durable(elected.history, elected.end)
     await unless_ended(leadership, replica.server.promotion.replay_to(elected.end))
+    if replica.cache is not None:
+        store = replica.cache.spilled.store
+        await store.protect(elected.epoch)  # the page image is still pinned, so its protection can follow later
+        if not store.is_whole:  # its files could never resynchronize the replicas
+            replica.records.gone = LOST
+            raise PromotionFailed(LOST)
 
 
 async def take_over(

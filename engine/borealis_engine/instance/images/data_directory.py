@@ -15,7 +15,7 @@ from typing import Final, Self
 
 from borealis_engine.instance.images.archive import unpack
 from borealis_engine.instance.images.cache.file_survey import SpillableFiles
-from borealis_engine.instance.images.cache.page_cache import PageCache
+from borealis_engine.instance.images.cache.page_cache import MayDiscard, PageCache, always_discard
 from borealis_engine.instance.images.cache.spill_store import NoSpill, SpillStore
 from borealis_engine.instance.images.extraction import OnProgress, as_failed_attach, write_files
 from borealis_engine.instance.images.file_listing import MANY_FILES
@@ -122,11 +122,12 @@ class DataDirectory:
         *,
         halt: Callable[[], Awaitable[None]],
         is_writer: Callable[[], bool] = lambda: False,
+        may_discard: MayDiscard = always_discard,
     ) -> AsyncIterator[Mapping[str, str]]:
         """Fetch missing pages on demand while the context is active. Yield the environment for the server `program`.
 
         If the program cannot load the library that requests pages, all pages are fetched first. Raise DiskTooSmall if
-        they do not fit on the disk. `halt` stops the server, and is called if spilled pages are lost.
+        they do not fit on the disk. See `PageCache.serve` for the callbacks.
         """
         if (cache := self.cache) is None:
             yield {}
@@ -142,7 +143,7 @@ class DataDirectory:
                 unwrapped,
             )
             await self.create_all_files()
-        async with cache.serve(halt=halt, is_writer=is_writer):
+        async with cache.serve(halt=halt, is_writer=is_writer, may_discard=may_discard):
             yield cache.environment
 
 

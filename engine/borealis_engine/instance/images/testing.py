@@ -162,6 +162,10 @@ class MemorySpill:
         self.limit = 1 << 40
         self.blobs: dict[str, bytes] = {}
         self.failure: Exception | None = None
+        self.is_whole = True
+
+    async def protect(self, epoch: int, image: str = "") -> None:
+        """Do nothing: only a test deletes blobs."""
 
     async def put(self, blob: bytes, *, for_replay: bool = False) -> str:
         """Store a blob of spilled pages in memory, and return its name. `for_replay` is ignored."""

@@ -141,7 +141,7 @@ class ServerProcess:
             with suppress(ProcessLookupError):
                 self._child.send_signal(number)
 
-    async def shut_down(self, patience: float) -> None:
+    async def shut_down(self, patience: float | None) -> None:
         """Begin a clean shutdown, which notifies clients, and wait at most `patience` seconds for the exit."""
         self.signal(self._launcher.shut_down)
         await asyncio.wait({self.died}, timeout=patience)

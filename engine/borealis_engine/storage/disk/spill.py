@@ -8,7 +8,8 @@ the process, but a power loss may corrupt them. The instance detects that with t
 import itertools
 import re
 import threading
-from collections.abc import Iterator, Sequence
+from collections import Counter
+from collections.abc import Container, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
@@ -50,6 +51,7 @@ class PrivateBlobs:
         self._lock = threading.Lock()  # guards every change of a name, on the disk and below
         self._leases: dict[str, dict[str, PrivateBlob]] = {}  # by lease and name; no lease is empty
         self._spare = set[PrivateBlob]()
+        self._sizes = Counter[str]()  # bytes of the stored blobs, by lease
         self._used = 0  # bytes of all blobs, and the final size of the uploads in progress
         self._has_folder = False  # it is made for the first blob: a full disk has to open too
         with disk_errors("opening the spilled pages"):
@@ -58,6 +60,7 @@ class PrivateBlobs:
                     disk.remove(f"{FOLDER}/{name}")
             for blob in list_private_blobs(disk):
                 self._leases.setdefault(blob.lease, {})[blob.name] = blob
+                self._sizes[blob.lease] += blob.size
                 self._used += blob.size
 
     @property
@@ -68,6 +71,10 @@ class PrivateBlobs:
     def list_leases(self) -> list[str]:
         """Return the lease IDs that own spilled blobs here. Each identifies one data directory of an instance."""
         return list(self._leases)
+
+    def measure_leases(self) -> dict[str, int]:
+        """Return the bytes of each lease that has blobs here. This does not wait for the disk."""
+        return dict(self._sizes)
 
     def list_blobs(self, lease: str) -> list[PrivateBlob]:
         """Return the spilled blobs that belong to `lease`, the ID of one instance's data directory."""
@@ -114,6 +121,7 @@ class PrivateBlobs:
             self._remove(blob.lease, blob.name)
             self._disk.rename(temporary, blob.file)
             self._leases.setdefault(blob.lease, {})[blob.name] = blob
+            self._sizes[blob.lease] += blob.size
 
     def discard(self, blob: PrivateBlob, temporary: str) -> None:
         """Remove an unfinished upload. `PrivateUpload.abandon` calls this."""
@@ -153,8 +161,10 @@ class PrivateBlobs:
         if (blob := self.find(lease, name)) is None:
             return 0
         del self._leases[lease][name]
+        self._sizes[lease] -= blob.size
         if not self._leases[lease]:
             del self._leases[lease]
+            del self._sizes[lease]
         self._spare.discard(blob)
         self._used -= blob.size
         with suppress(FileNotFoundError):
@@ -196,9 +206,9 @@ class PrivateUpload:
                 self._blobs.discard(self.blob, self._temporary)
 
 
-def remove_private_blobs(disk: Disk) -> int:
-    """Delete all blobs of spilled pages from a disk that the node has not opened, and return their number."""
-    names = disk.list(FOLDER)
+def remove_private_blobs(disk: Disk, *, protected: Container[str]) -> int:
+    """Delete the blobs of all leases but the `protected` ones from a disk that is not open. Return their number."""
+    names = [name for name in disk.list(FOLDER) if name.partition(".")[0] not in protected]
     with disk_errors("removing the spilled pages"):
         for name in names:
             disk.remove(f"{FOLDER}/{name}")

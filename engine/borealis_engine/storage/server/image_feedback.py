@@ -8,7 +8,7 @@ from typing import Final
 
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.volume.core.journal import NOWHERE
-from borealis_engine.volume.core.messages import ImageFeedback
+from borealis_engine.volume.core.messages import ImageFeedback, Replayed
 
 LASTS_S: Final = 10.0  # seconds for which a report counts
 OFFER_S: Final = 2.0  # the same for an offer and a request, so that no start waits long for a dead materializer
@@ -27,6 +27,7 @@ class ImageBoard:
         self._wanted = NOWHERE
         self._wanted_at = -math.inf
         self._full_at = -math.inf
+        self._replayed = Replayed()
 
     @property
     def is_full(self) -> bool:
@@ -46,6 +47,12 @@ class ImageBoard:
             if told.is_full:
                 self._full_at = now
             return self._recall(now)
+
+    def note_replayed(self, told: Replayed) -> Replayed:
+        """Return the furthest position up to which the log is known to replay. Unlike the rest, it does not expire."""
+        with self._lock:
+            self._replayed = max(self._replayed, told)
+            return self._replayed
 
     def request(self, end: Lsn) -> ImageFeedback:
         """Record that an instance wants the materializer to make a page image that reaches the LSN `end`.

@@ -21,6 +21,7 @@ from borealis_engine.contract.volume import MemberId, VolumeConfig, parse
 from borealis_engine.storage.disk.disk import RealDisk
 from borealis_engine.storage.disk.errors import DiskCorrupt, DiskFailed, DiskForeign, DiskFull, DiskLost, Exhausted
 from borealis_engine.storage.disk.member import VOLUME, Store, open_store
+from borealis_engine.storage.disk.protections import read_protections
 from borealis_engine.storage.disk.rebuild import rebuild_if_due
 from borealis_engine.storage.disk.spill import remove_private_blobs
 from borealis_engine.storage.server.background import PACE, Pace
@@ -121,8 +122,8 @@ class StorageNode:
             return None, str(error)
         except (DiskCorrupt, DiskFailed, Exhausted, OSError) as error:
             self._failure = error
-            if isinstance(error, DiskFull) and (count := remove_private_blobs(self._disk)):
-                log.warning("deleted %d blobs of spilled pages: the disk is too full to be opened", count)
+            if isinstance(error, DiskFull):
+                self._free_unopened_disk()
             return None, f"{type(error).__name__}: {error}"
         if store.repaired:
             log.warning("restored the disk's identity file from its configuration and journal: %s", store.repaired)
@@ -134,6 +135,11 @@ class StorageNode:
             extra={"epoch": state.epoch},
         )
         return store, ""
+
+    def _free_unopened_disk(self) -> None:
+        protected = {each.lease for each in read_protections(self._disk)}
+        if count := remove_private_blobs(self._disk, protected=protected):
+            log.warning("deleted %d blobs of spilled pages: the disk is too full to be opened", count)
 
     def _open_store(self, *, allow_format: bool) -> Store:
         settings = self._settings
@@ -228,6 +234,7 @@ class StorageNode:
             durable = self.node.durable
             repair = self.repair
         pages = self._pages
+        spill = self.shell.spill
         return StorageStatus(
             name=self._settings.name,
             member=self._settings.member,
@@ -254,7 +261,9 @@ class StorageNode:
             images=self.shell.pages.inventory.describe_images() if self.shell.pages else (),
             page_bytes=store.blobs.bytes_used if store else 0,
             spilled_bytes=store.spill.bytes_used if store else 0,
-            spill_headroom=self.shell.spill.headroom if self.shell.spill else 0,
+            protected_bytes=spill.protected_bytes if spill else 0,
+            orphaned_bytes=spill.orphaned_bytes if spill else 0,
+            spill_headroom=spill.headroom if spill else 0,
             pages_missing=len(pages.missing) if pages else 0,
             loans_missing=pages.loans_missing if pages else (),
             pages_leaving=len(pages.leaving) if pages else 0,
@@ -337,7 +346,8 @@ class StorageNode:
         store = self.shell.store
         spill = self.shell.spill
         spilled = (store.spill.bytes_used, spill.headroom > 0) if store and spill else None
-        return self.node.durable, self.node.readable, self._list_problems(), spilled
+        protected = (spill.protected_bytes, spill.orphaned_bytes) if spill else None
+        return self.node.durable, self.node.readable, self._list_problems(), spilled, protected
 
 
 def recall(store: Store, given: VolumeConfig) -> VolumeConfig:

@@ -90,7 +90,7 @@ class Pulse:
         if self._held is not before or due is not None or node.backlog:
             self._stirred_at = now
         self._is_idle = True  # first, so that no `stir` is missed
-        has_spill = self._shell.spill is not None and self._shell.spill.is_used
+        has_spill = self._shell.spill is not None and self._shell.spill.leases.is_used
         self.is_resting = now - self._stirred_at > REST_AFTER_S and not has_spill
         if now - self._stirred_at > IDLE_AFTER_S:
             return 2 * self._idle_s if self.is_resting else self._idle_s

@@ -15,6 +15,7 @@ from borealis_engine.testing.simulator.actors.maker import SimulatedMaker
 from borealis_engine.testing.simulator.actors.operator import SimulatedOperator
 from borealis_engine.testing.simulator.actors.reader import SimulatedReader
 from borealis_engine.testing.simulator.actors.snapshots import SimulatedSnapshots
+from borealis_engine.testing.simulator.actors.spill import SimulatedSpill
 from borealis_engine.testing.simulator.actors.storage import SimulatedNode
 from borealis_engine.testing.simulator.model.clockwork import Clockwork
 from borealis_engine.testing.simulator.model.key_oracle import KeyOracle
@@ -62,6 +63,7 @@ class World:
         self.clockwork = Clockwork(plan.seed, trace=trace)
         self.oracle = Oracle(KeyOracle(encrypted=plan.encrypted))
         self._scene = make_volume(plan, self.clockwork, self.oracle)
+        self._spill = SimulatedSpill(self._scene.setting, self._scene.nodes, self._scene.agents)
         self._until = plan.until
         self.faults = stage_faults(self._scene, plan)
 
@@ -92,6 +94,7 @@ class World:
             scene.operator.finish_replacements()
             world.run(world.now + LOOK_S)
         self.oracle.check_final_state([node.disk for node in scene.members])
+        self._spill.check_final_state(scene.members)
 
 
 def count_totals(scene: Scene) -> Totals:

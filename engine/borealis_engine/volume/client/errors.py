@@ -8,6 +8,7 @@ VolumeError
 │   └── RestoreFailed  because its source cannot be read, and a retry is unlikely to help
 ├── BlobUnavailable    no storage node can serve a blob now
 │   └── BlobAbsent     because all of them report that they do not have it
+│       └── SpillUnreachable   or because those that have its spilled pages have long been unreachable
 ├── SpillRefused       the storage nodes refuse spilled pages: they are short of space, or of an older release
 ├── VolumeFull         the storage nodes have no space for an image, which has not become complete on any of them
 ├── ImageVoid          an image cannot be published any more: its creator has to restart from the newest one
@@ -73,6 +74,10 @@ class BlobAbsent(BlobUnavailable):
     """All storage nodes report that they do not have the blob."""
 
 
+class SpillUnreachable(BlobAbsent):
+    """The storage nodes that have a blob of spilled pages have long been unreachable. They may still return."""
+
+
 class SpillRefused(VolumeError):
     """The storage nodes refuse spilled pages: they are short of space, or run an older release."""
 
@@ -90,6 +95,10 @@ class BlobsLost(ImageVoid):
 
     The volume's newest published image may depend on the same blob.
     """
+
+    def __init__(self, message: str, blob: str = "") -> None:
+        super().__init__(message)
+        self.blob = blob
 
 
 class LeadershipEnded(VolumeError):

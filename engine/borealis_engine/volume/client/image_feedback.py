@@ -9,11 +9,12 @@ from typing import Final, TypeVar
 from borealis_engine.contract.volume import Member
 from borealis_engine.volume.client.connections import Connections
 from borealis_engine.volume.client.requests import expect
-from borealis_engine.volume.client.spilling.requests import converse_about_spill
-from borealis_engine.volume.core.messages import MAX_SPILL_NAMES, ImageFeedback, ReleaseBlobs
+from borealis_engine.volume.client.spilling.requests import NodeOutdated, converse_about_spill
+from borealis_engine.volume.core.messages import MAX_SPILL_NAMES, ImageFeedback, ReleaseBlobs, Replayed
+from borealis_engine.volume.proto.bodies import LAYOUTS, TYPES
 from borealis_engine.volume.transport.errors import NetError
 
-Hint = TypeVar("Hint", ImageFeedback, ReleaseBlobs)
+Hint = TypeVar("Hint", ImageFeedback, ReleaseBlobs, Replayed)
 log = logging.getLogger(__name__)
 ANSWER_S: Final = 2.0
 RELEASE_S: Final = 10.0
@@ -49,6 +50,16 @@ def merge_feedback(answers: Iterable[ImageFeedback | None]) -> ImageFeedback:
     return replace(latest, is_full=any(each.is_full for each in known), wanted=max(each.wanted for each in known))
 
 
+async def exchange_replayed(connections: Connections, told: Replayed) -> Replayed | None:
+    """Tell all members how far the log is known to replay, and return the furthest answer; None if none came.
+
+    A member of an earlier release counts as one that has received no report.
+    """
+    members = connections.config.members
+    answers = await asyncio.gather(*(_tell(connections, node, told, ANSWER_S, outdated=Replayed()) for node in members))
+    return max(filter(None, answers), default=None)
+
+
 async def release_blobs(connections: Connections, blobs: Sequence[str]) -> None:
     """Let all storage nodes drop blobs that no image will reference. A node that misses this drops them later."""
     for start in range(0, len(blobs), MAX_SPILL_NAMES):
@@ -58,12 +69,17 @@ async def release_blobs(connections: Connections, blobs: Sequence[str]) -> None:
         )
 
 
-async def _tell(connections: Connections, node: Member, hint: Hint, seconds: float) -> Hint | None:
-    """Send an advisory message to a storage node. Return its answer, or None if it is unreachable or too old for it."""
+async def _tell(
+    connections: Connections, node: Member, hint: Hint, seconds: float, *, outdated: Hint | None = None
+) -> Hint | None:
+    """Send an advisory message. Return the node's answer, `outdated` if it is too old, or None if it is unreachable."""
+    since = LAYOUTS[TYPES[type(hint)]].since
     try:
-        async with asyncio.timeout(seconds), converse_about_spill(connections, node) as conversation:
+        async with asyncio.timeout(seconds), converse_about_spill(connections, node, since=since) as conversation:
             await conversation.send(hint)
             return expect(await conversation.receive(), type(hint))
+    except NodeOutdated:
+        return outdated
     except (NetError, TimeoutError) as error:
         log.debug("%s request to a storage node failed: %s", type(hint).__name__, error, extra={"peer": node.name})
         return None

@@ -225,7 +225,7 @@ class Publication:
             if self._everywhere():  # the search may take hours
                 return
             if blob not in self._files and await self._is_lost(blob):
-                raise BlobsLost(f"image {self.name[:12]} cannot be published: no storage node has blob {blob}")
+                raise BlobsLost(f"image {self.name[:12]} cannot be published: no storage node has blob {blob}", blob)
 
     async def _read_shard(self, piece: Piece) -> bytes:
         if piece.blob in self._files:

@@ -10,15 +10,16 @@ import logging
 import secrets
 from typing import Final
 
-from borealis_engine.contract.volume import Member, MemberId
+from borealis_engine.contract.volume import Epoch, Member, MemberId
 from borealis_engine.volume.client.connections import Connections
 from borealis_engine.volume.client.members import Members
 from borealis_engine.volume.client.spilling.copying import Copier
 from borealis_engine.volume.client.spilling.ledger import Ledger
+from borealis_engine.volume.client.spilling.protection import Protector
 from borealis_engine.volume.client.spilling.reading import SpillReader, name_blob
 from borealis_engine.volume.client.spilling.renewal import Renewal
 from borealis_engine.volume.client.spilling.requests import converse_about_spill, renew_spill
-from borealis_engine.volume.core.messages import EndSpill
+from borealis_engine.volume.core.messages import EndSpill, ProtectSpill
 from borealis_engine.volume.core.spill import LEASE_NAME
 from borealis_engine.volume.proto.manifest import Piece
 from borealis_engine.volume.transport.errors import NetError
@@ -48,6 +49,7 @@ class SpillClient:
         self._ledger = Ledger(self.lease, self._renew_on)
         self._reader = SpillReader(self._ledger, self._connections, zone=zone)
         self._copier = Copier(self._ledger, self._connections, self._reader, zone=zone)
+        self._protector = Protector(self._ledger, self._connections)
         self._renewals: dict[MemberId, tuple[Renewal, asyncio.Task[None]]] = {}
         self._copying: asyncio.Task[None] | None = None
         self._is_closed = False
@@ -56,6 +58,18 @@ class SpillClient:
     def limit(self) -> int:
         """The configured limit on spilled bytes. Beyond it, statements that enlarge files fail."""
         return self._connections.config.spill_limit
+
+    @property
+    def is_whole(self) -> bool:
+        """Whether each blob has a copy that is not known to be deleted, on a node that is not long unreachable."""
+        return not self._ledger.find_unreadable().difference(self._copier.uploading)
+
+    async def protect(self, epoch: Epoch, image: str = "") -> None:
+        """Have the storage nodes keep all blobs, and the page image `image`, for the writer of `epoch`.
+
+        This waits only briefly for a silent node. Repeat the call: it is free once all nodes have confirmed.
+        """
+        await self._protector.announce(ProtectSpill(lease=self.lease, epoch=epoch, image=image))
 
     async def put(self, blob: bytes, *, for_replay: bool = False) -> str:
         """Store a blob of spilled pages, and return its name, which is its SHA-256.

@@ -145,3 +145,8 @@ def describe_version(major: str, history: History) -> DataVersion:
     if last is None or last.backtrack is None:
         return DataVersion(major=major, epoch=epoch_of(history))
     return DataVersion(major=major, epoch=epoch_of(history), left_lsn=last.start, left_at=last.backtrack.at)
+
+
+def find_logged_epoch(history: History, durable: Lsn) -> Epoch:
+    """Return the latest epoch that has durable log, or 0. An election alone writes none."""
+    return next((entry.epoch for entry in reversed(history) if entry.start < durable), Epoch(0))

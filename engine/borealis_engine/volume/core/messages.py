@@ -364,6 +364,17 @@ class ImageFeedback:
     wanted: Lsn = _NO_LSN  # only in answers: the highest recent `RequestImage`
 
 
+@dataclass(frozen=True, slots=True, kw_only=True, order=True)
+class Replayed:
+    """The materializer has replayed each complete record below `lsn`, and knows of no divergence.
+
+    The node answers with the furthest report since its start. A writer asks for that by sending an empty report.
+    """
+
+    epoch: int = 0  # of the log at `lsn`
+    lsn: int = 0
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RequestImage:
     """Request a page image on demand for an instance that is starting. The node answers with `ImageFeedback`."""
@@ -431,6 +442,18 @@ class RenewSpill:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ProtectSpill:
+    """Tell a node that `lease` belongs to the writer of `epoch`. The node answers `SpillRenewed` once that is durable.
+
+    The node then keeps the lease's blobs and the page image `image` (see `core.spill_leases`).
+    """
+
+    lease: str
+    epoch: Epoch
+    image: str = ""  # from which the writer reads its unchanged pages; empty if it needs none
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ListSpill:
     """Request the names of the spilled blobs of one instance (`lease`) that sort after `after`.
 
@@ -475,7 +498,7 @@ class ListChunks:
 
 
 ChunkRequest: TypeAlias = ChunkData | GetChunk | ListChunks
-SpillRequest: TypeAlias = BeginSpill | PutSpill | GetSpill | RenewSpill | ListSpill | EndSpill
+SpillRequest: TypeAlias = BeginSpill | PutSpill | GetSpill | RenewSpill | ProtectSpill | ListSpill | EndSpill
 PageRequest: TypeAlias = (  # requests that do not concern the log
     PutBlob
     | GetBlob
@@ -485,6 +508,7 @@ PageRequest: TypeAlias = (  # requests that do not concern the log
     | HotPages
     | StandbyFeedback
     | ImageFeedback
+    | Replayed
     | RequestImage
     | ReleaseBlobs
     | SpillRequest
@@ -653,7 +677,7 @@ class ImageList:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SpillRenewed:
-    """The node's confirmation of `BeginSpill`, `RenewSpill` or `EndSpill`.
+    """The node's confirmation of `BeginSpill`, `RenewSpill`, `ProtectSpill` or `EndSpill`.
 
     `stamp` changes when the node restarts, or deletes a spilled blob on its own initiative. As long as it is unchanged,
     the instance knows that no blob was lost, and need not list its blobs to check.

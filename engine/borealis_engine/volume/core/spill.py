@@ -2,9 +2,9 @@
 
 A storage node's free space has three thresholds. Below the highest one it accepts no private blob. Below the next one
 it deletes private blobs. Only below the lowest one does it refuse page images, and then the log. So by the time that a
-node refuses either, it holds no private blobs, except for a small allowance of pages that log replay has spilled.
-Without that allowance, no instance could start on a full volume, and the materializer could not make the page image
-that frees the log.
+node refuses either, it holds only the writer's private blobs (`core.spill_leases`), and a small allowance of pages that
+log replay has spilled. Without that allowance, no instance could start on a full volume, and the materializer could not
+make the page image that frees the log.
 """
 
 import re
@@ -19,6 +19,7 @@ COPIES: Final = 2
 LEASE_NAME: Final = re.compile("[0-9A-Za-z_-]{1,64}")  # it is part of a file name
 LEASE_S: Final = 900.0  # of a node's running time, for which it keeps the blobs of a lease that is not renewed
 ABANDONED_S: Final = 180.0  # without a renewal, after which a node that is short of space does not wait for LEASE_S
+ORPHANED_S: Final = 20.0  # without a renewal, after which the operator checks whether a writer's directory still exists
 # The thresholds are multiples of a node's reserve, or of this share of a large disk
 UNIT_SHARE: Final = 0.02
 YIELD_UNITS: Final = 3  # page images leave two reserves free, and the operator makes a volume read-only at 95 %

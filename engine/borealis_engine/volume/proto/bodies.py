@@ -28,6 +28,7 @@ SALTED: Final = 7  # the version of the protocol that adds salts, timelines and 
 SPILLING: Final = 8  # the version that adds private blobs
 CUT: Final = 8  # the version that adds gaps to histories
 INSIGHTS: Final = 8  # the version that adds the performance history
+PROTECTING: Final = 9  # the version that adds the protection of a writer's pages
 _COUNT: Final = struct.Struct(">I")
 _RANGE: Final = struct.Struct(">QI")  # offset and size
 _POSITION_HEAD: Final = struct.Struct(">QQQQ?")
@@ -214,6 +215,8 @@ LAYOUTS: Final[dict[int, Layout]] = {
     46: _row(m.SpillRenewed, "Q", "stamp", since=SPILLING),
     47: _row(m.SpillList, since=SPILLING, blobs=_NAMES),
     48: _row(m.ChunkList, "Q", "bytes_used", since=INSIGHTS, names=_NAMES),
+    49: _row(m.ProtectSpill, "Q", "epoch", since=PROTECTING, lease=_TEXT, image=_TEXT),
+    50: _row(m.Replayed, "QQ", "epoch", "lsn", since=PROTECTING),
 }
 TYPES: Final[dict[type[Any], int]] = {layout.kind: number for number, layout in LAYOUTS.items()}
 

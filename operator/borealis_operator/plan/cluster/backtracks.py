@@ -33,7 +33,7 @@ from borealis_operator.plan.conditions import STALLED, condition, stamp_conditio
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.lifecycle.agenda import Agenda
 from borealis_operator.plan.lifecycle.failing_writers import list_failures
-from borealis_operator.plan.lifecycle.stranded import find_stranded_instance
+from borealis_operator.plan.lifecycle.stranded import find_resyncing, find_stranded_instance
 from borealis_operator.plan.major_upgrade.request import explain_missing_image, find_assignment
 from borealis_operator.plan.snapshots.taking import AVAILABLE
 from borealis_operator.plan.storage.pins import pin_name
@@ -89,12 +89,18 @@ def _begin(backtrack: Backtrack, facts: Facts) -> Iterator[Action]:
         )
         return
     if writer is None and find_stranded_instance(facts) is None:
-        yield from _write(backtrack, PENDING, "it begins once the cluster has a writer", now=facts.now)
+        yield from _write(backtrack, PENDING, _explain_wait_for_writer(facts), now=facts.now)
         return
     last_epoch = max([facts.cluster.status.epoch, *(failure.epoch for _, failure in list_failures(facts))])
     epoch, asked = (writer.epoch, "the writer") if writer else (last_epoch, "an instance")
     yield from _write(backtrack, APPLYING, f"asking {asked}", now=facts.now, point=point, epoch=epoch)
     yield Announce(reason="BacktrackStarted", message=f"Backtrack {backtrack.name} takes the database to {point}")
+
+
+def _explain_wait_for_writer(facts: Facts) -> str:
+    if (pod := find_resyncing(facts)) is None:
+        return "it begins once the cluster has a writer"
+    return f"it waits for {pod.name} (condition ReplayRunning); deleting that pod gives up the data that only it has"
 
 
 def _require_possible(backtrack: Backtrack, facts: Facts) -> None:

@@ -16,7 +16,12 @@ from borealis_engine.contract.versions import Level
 
 from borealis_operator.plan.conditions import NO_EVIDENCE, Condition, condition
 from borealis_operator.plan.facts import Facts
-from borealis_operator.plan.lifecycle.stranded import find_resyncing, find_stranded_position
+from borealis_operator.plan.lifecycle.stranded import (
+    describe_resync,
+    find_resyncing,
+    find_stranded_position,
+    has_failed_resync,
+)
 
 COPIES_EQUAL: Final = "CopiesEqual"
 REPLAY_RUNNING: Final = "ReplayRunning"
@@ -42,16 +47,16 @@ def copy_conditions(facts: Facts) -> Iterator[Condition]:
 def _advise(facts: Facts) -> str:
     """Return the remedy text for stopped or diverged replicas: the repair in progress, or what the user can do."""
     holder = find_resyncing(facts) or facts.writer
-    name = facts.cluster.name
+    recovery = _WITHOUT_WRITER[facts.cluster.spec.engine is MYSQL].format(facts.cluster.name)
+    if holder is not None and (resync := describe_resync(holder)):
+        return f"{resync}; {recovery}" if has_failed_resync(holder) and facts.has_stopped_replay else resync
     status = holder.instance_status if holder else None
-    if status is not None and status.resync is not None:
-        return f"keep {status.name}, from which the replicas are resynchronized: {status.resync.message}"
     if facts.is_secondary:
         return "this ends when the primary resynchronizes its replicas; if it reports no problem, delete these pods"
     if find_stranded_position(facts) is None and not any(each.differing for each in facts.replicas.values()):
         return "see the logs and the disks of these pods, and delete them"
     if status is None:
-        return f"no instance can become the writer; {_WITHOUT_WRITER[facts.cluster.spec.engine is MYSQL].format(name)}"
+        return f"no instance can become the writer; {recovery}"
     if status.protocol < Level.RECOVERY:
         return f"keep {status.name}: only it has every commit, and its release cannot resynchronize; dump the database"
     return f"keep {status.name}, from which the replicas are resynchronized"

@@ -19,7 +19,7 @@ from borealis_operator.api.fields import timestamp
 from borealis_operator.plan.facts import Asked, Facts, Pod
 from borealis_operator.plan.instances.next_attempt import choose_next_attempt
 from borealis_operator.plan.lifecycle.readers import describe_missing_key, has_diverged
-from borealis_operator.plan.lifecycle.stranded import find_resyncing, find_stranded_instance
+from borealis_operator.plan.lifecycle.stranded import describe_resync, find_stranded_instance, may_be_resyncing
 from borealis_operator.plan.major_upgrade.request import find_leading_upgrader, list_upgraders
 
 PROMOTION_S: Final = 20.0  # a promotion that takes longer is given up in favour of the next candidate
@@ -54,8 +54,8 @@ def decide_succession(facts: Facts, due: Collection[str]) -> Promote | Hold:
         return Hold(reason=f"{unheard[0]} has not reported its status yet", lost=False)
     if upgrader := find_leading_upgrader(facts):
         return Hold(reason=f"{upgrader.name} changes the major version; `status.upgrade` has the expected downtime")
-    if busy := find_resyncing(facts) or _find_backtracking(facts):
-        return Hold(reason=f"{busy.name} is starting a new branch of the transaction log")
+    if branching := _describe_branching(facts):
+        return Hold(reason=branching)
     tiers = {i.name: i.tier for i in facts.instances if not i.deleting}
     decision = decide_promotion(facts.instance_pods, tiers, asked=facts.memory.asked, due=due)
     if isinstance(decision, Promote):
@@ -72,6 +72,16 @@ def _decide_after_failures(facts: Facts, tiers: Mapping[str, int]) -> Promote | 
     if (attempt := choose_next_attempt(facts, ranked)) is None:
         return None
     return Promote(pod=attempt.pod, reason=attempt.reason) if attempt.pod else Hold(reason=attempt.reason)
+
+
+def _describe_branching(facts: Facts) -> str:
+    """Return which instance may be starting a new branch of the log, which a promotion would prevent; or empty."""
+    for pod in facts.instance_pods:
+        if may_be_resyncing(facts, pod):
+            unknown = f"{pod.name} is unreachable, and may have the only sound copy; delete it only if it cannot return"
+            return describe_resync(pod) or unknown
+    busy = _find_backtracking(facts)
+    return f"{busy.name} is starting a new branch of the transaction log" if busy else ""
 
 
 def _find_backtracking(facts: Facts) -> Pod | None:

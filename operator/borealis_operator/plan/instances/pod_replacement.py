@@ -9,7 +9,7 @@ a lost zone are replaced one after another.
 """
 
 import hashlib
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from dataclasses import dataclass
 from typing import Final
 
@@ -56,12 +56,13 @@ def plan_replacement(
     cut_off: bool,
     vacant: bool = False,
     in_service: bool = True,
+    irreplaceable: Set[str] = frozenset(),
 ) -> PodReplacement:
     """Decide which instance pods to delete, and which DBInstances need a new one.
 
     `now` is in seconds since 1970. `cut_off` means that the operator reaches fewer than four storage nodes, so it may
     itself be the one that is isolated. `vacant` means that a needed pod has not been created yet. `in_service` means
-    that the cluster has had a writer.
+    that the cluster has had a writer. The pods in `irreplaceable` are kept for however long they are unreachable.
     """
     wanted = [i for i in instances if not i.deleting]
     dead_nodes = {n.name for n in nodes if not n.ready}
@@ -71,7 +72,7 @@ def plan_replacement(
         if pod.instance not in {i.name for i in wanted} and not pod.terminating:
             losses.append(Loss(pod=pod, reason="its DBInstance is gone", replaced=False))
     hurried = _find_hurried(pods, nodes, in_service=in_service)
-    spared = _spare(pods, dead_nodes, now=now, vacant=vacant)
+    spared = _spare(pods, dead_nodes, now=now, vacant=vacant) | irreplaceable
     for instance in wanted:
         own = [p for p in pods if p.instance == instance.name and not p.terminating]
         judged = {

@@ -32,7 +32,7 @@ from borealis_operator.plan.instances.settings import withhold_secrets
 from borealis_operator.plan.instances.source_key import source_key_steps
 from borealis_operator.plan.lifecycle.agenda import Removed
 from borealis_operator.plan.lifecycle.only_copy import find_only_copy
-from borealis_operator.plan.lifecycle.stranded import find_resyncing
+from borealis_operator.plan.lifecycle.stranded import find_resyncing, may_be_resyncing
 from borealis_operator.plan.rollout.instances import rollout_steps
 from borealis_operator.plan.storage.zones import is_stand_in
 from borealis_operator.render.clients import equip_pod
@@ -90,6 +90,7 @@ def _keep_pods(a: InstancesAssessment, config: VolumeConfig) -> Iterator[Action]
         cut_off=a.storage.heard < facts.write_quorum,
         vacant=any(e.gets_pod and name not in filled for name, e in entitled.items()),
         in_service=bool(facts.cluster.status.epoch),
+        irreplaceable={pod.name for pod in facts.instance_pods if may_be_resyncing(facts, pod)},
     )
     image = bool(facts.cluster.spec.image)
     losses = [loss for loss in plan.losses if (image if loss.replaced else not _has_only_copy(facts, loss.pod))]

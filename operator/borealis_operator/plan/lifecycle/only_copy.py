@@ -13,7 +13,7 @@ from borealis_engine.contract.regions import RelayState, UnfitReason, read_unfit
 from borealis_engine.contract.status import BackupStatus, InstanceStatus, Role
 
 from borealis_operator.api.snapshot import pinned_position
-from borealis_operator.plan.facts import Facts, Requested
+from borealis_operator.plan.facts import Facts, Pod, Requested
 from borealis_operator.plan.lifecycle.agenda import Removed, Wait
 from borealis_operator.plan.lifecycle.stranded import find_resyncing
 
@@ -97,6 +97,14 @@ def find_removed_by_restart(facts: Facts) -> Removed:
     The result is WRITER if the cluster has other instance pods, and INSTANCES (all) if the writer is the only one.
     """
     return Removed.WRITER if len(facts.instance_pods) > 1 else Removed.INSTANCES
+
+
+def may_have_writers_files(pod: Pod) -> bool:
+    """Return whether an instance pod may have a data directory that a writer has used. An unreachable one may."""
+    if (status := pod.instance_status) is not None:
+        return status.role is Role.WRITER or status.resync is not None
+    is_gone = pod.over or (pod.terminating and pod.agent.suspect)
+    return pod.phase != "Pending" and not is_gone
 
 
 def _check_replicas(facts: Facts) -> Wait | None:

@@ -1,5 +1,7 @@
 """Detect that replay has stopped on all replicas, and choose the instance that recovers the cluster."""
 
+from borealis_engine.contract.status import InstanceStatus, ResyncStatus
+
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.lifecycle.failing_writers import find_failing_writers
 
@@ -16,16 +18,58 @@ def find_stranded_position(facts: Facts) -> int | None:
 def find_resyncing(facts: Facts) -> Pod | None:
     """Return the former writer that is uploading its data files to repair the replicas; None if there is none.
 
-    Until the upload is complete, that pod has the only complete copy of the database.
+    Until the upload is complete, that pod has the only complete copy of the database. Its files outlast a restart of
+    its container, so it also counts while it is unreachable, unless it was deleted or another instance is the writer.
     """
-    states = ((pod, pod.instance_status.resync) for pod in facts.instance_pods if pod.instance_status)
-    return next((pod for pod, resync in states if resync and resync.running), None)
+    pods = (pod for pod in facts.instance_pods if pod.answers or _may_return(facts, pod))
+    return next((pod for pod in pods if (resync := _recall_resync(pod)) and resync.running), None)
+
+
+def may_be_resyncing(facts: Facts, pod: Pod) -> bool:
+    """Return whether a pod may have the files of a resynchronization, so that only the user may delete it.
+
+    After its own restart, the operator has no status of an unreachable pod, and has only the replicas as evidence.
+    """
+    if pod.agent.status is not None:
+        return pod is find_resyncing(facts)
+    is_needed = facts.has_stopped_replay or any(each.differing for each in facts.replicas.values())
+    return is_needed and pod.phase == "Running" and not facts.is_secondary and _may_return(facts, pod)
+
+
+def describe_resync(pod: Pod) -> str:
+    """Return the state of a pod's resynchronization, with the remedy if it needs one; empty if there is none."""
+    if (resync := _recall_resync(pod)) is None:
+        return ""
+    if resync.failed:
+        return (
+            f"{pod.name} cannot resynchronize the replicas, and has stopped trying: {resync.message}; "
+            "delete this pod to give up the data that only it has"
+        )
+    state = resync.message if pod.answers else "it is unreachable; delete it only if it cannot return"
+    return f"keep {pod.name}, from which the replicas are resynchronized: {state}"
+
+
+def has_failed_resync(pod: Pod) -> bool:
+    """Return whether a pod has reported that its files can never repair the replicas."""
+    resync = _recall_resync(pod)
+    return resync is not None and resync.failed
+
+
+def _recall_resync(pod: Pod) -> ResyncStatus | None:
+    status = pod.agent.status
+    return status.resync if isinstance(status, InstanceStatus) else None
+
+
+def _may_return(facts: Facts, pod: Pod) -> bool:
+    return facts.writer is None and not pod.terminating and not pod.over
 
 
 def find_stranded_instance(facts: Facts) -> Pod | None:
     """Return an instance to ask for a backtrack when stuck replay or failed promotions leave no writer; else None."""
-    if facts.writer or find_resyncing(facts) or facts.is_secondary:
+    if facts.writer or facts.is_secondary:
         return None
+    if (resyncing := find_resyncing(facts)) is not None:
+        return resyncing if resyncing.answers and has_failed_resync(resyncing) else None
     if find_stranded_position(facts) is None:
         failing = find_failing_writers(facts)
         return failing.pod if failing else None

@@ -4,7 +4,7 @@ An instance keeps the page image from which it started, and the pages that it ha
 storage nodes (spilled). After a restart, it reads its pages from a recent image, and both can be deleted.
 
 Invariant: a round restarts only the pods that existed when it was announced, and the next round is announced a day
-ahead. A pod is restarted sooner only if it nears its limit of spilled pages.
+ahead. A pod is restarted sooner only if it nears its limit of spilled pages, or if these fill the volume.
 """
 
 from collections.abc import Iterator, Sequence
@@ -22,6 +22,7 @@ from borealis_operator.plan.restarts import RENEWED, SCHEDULED
 from borealis_operator.plan.rollout.instances import DuePod, Rollout, find_restart_blocker, list_in_restart_order
 from borealis_operator.plan.storage.assessment import StorageAssessment
 from borealis_operator.plan.storage.pages import KeptPages
+from borealis_operator.plan.storage.space import judge_space
 from borealis_operator.render.objects import rfc3339
 
 NOTICE_S: Final = 86400.0  # between the announcement of a round and its first restart
@@ -32,6 +33,7 @@ NEAR_LIMIT: Final = 0.75  # fraction of the spill limit
 BACKLOG_SHARE: Final = 0.25  # of what an instance holds: with more log to replay, its successor would hold as much
 
 COSTLY: Final = "its spilled pages and its old page image occupy the volume"
+CROWDING: Final = "the volume needs the space of its spilled pages"
 NEAR_THE_LIMIT: Final = "it is near its spill limit"
 
 
@@ -120,7 +122,7 @@ def _find_need(facts: Facts, pod: Pod, pages: KeptPages) -> DuePod | None:
     if not isinstance(status, InstanceStatus):
         return None
     if _is_urgent(facts, pod):
-        return DuePod(pod=pod, reason=NEAR_THE_LIMIT)
+        return DuePod(pod=pod, reason=CROWDING if _crowds_volume(facts, pod) else NEAR_THE_LIMIT)
     if pod.created > _read_announcement(facts):
         return None
     if _measure_fill(pod) >= NEAR_LIMIT:
@@ -135,12 +137,26 @@ def _is_urgent(facts: Facts, pod: Pod) -> bool:
     """Return whether an instance must be restarted without waiting for the maintenance window.
 
     That is the case if it is near the limit on the pages that it may move to the storage nodes (spill). The writer is
-    restarted early only once it has reached the limit, at which point its statements fail.
+    restarted early only once it has reached the limit or filled the volume, at which point its statements fail.
     """
-    if _measure_fill(pod) < NEAR_LIMIT or facts.now - pod.created < YOUNGEST_S:
+    if facts.now - pod.created < YOUNGEST_S:
+        return False
+    if _crowds_volume(facts, pod):
+        return True
+    if _measure_fill(pod) < NEAR_LIMIT:
         return False
     cache = pod.instance_status.cache if pod.instance_status else None
     return pod != facts.writer or (cache is not None and cache.spilled >= cache.spill_limit)
+
+
+def _crowds_volume(facts: Facts, pod: Pod) -> bool:
+    """Return whether a writer's statements fail on a volume that cannot grow, and only its restart frees its pages."""
+    status = pod.instance_status
+    if pod != facts.writer or status is None or status.cache is None or not status.cache.permanent:
+        return False
+    space = judge_space(facts)
+    is_failing = space.full or bool(status.full or status.cache.refusal)
+    return is_failing and bool(space.growth.blocker) and space.has_protected
 
 
 def _measure_fill(pod: Pod) -> float:

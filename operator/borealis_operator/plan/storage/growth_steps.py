@@ -14,6 +14,7 @@ from borealis_operator.api.claim import CLAIM
 from borealis_operator.api.names import ANNOTATION_ENLARGED, storage_name
 from borealis_operator.plan.actions import Action, Announce, Create, Delete, InOrder, Patch, SetClaim
 from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.lifecycle.only_copy import may_have_writers_files
 from borealis_operator.plan.storage.assessment import StorageAssessment
 from borealis_operator.plan.storage.configuration import member_id
 from borealis_operator.plan.storage.disks import read_disks
@@ -56,13 +57,21 @@ def _enlarge(a: StorageAssessment, config: VolumeConfig) -> Iterator[Action]:
 
 
 def _set_claims(facts: Facts, config: VolumeConfig) -> Iterator[Action]:
-    """Send each storage node the size of its PVC, because many volume types do not enforce that size."""
+    """Send each storage node the size of its PVC, because many volume types do not enforce that size.
+
+    Also free the spilled pages of a writer whose files are gone. A node keeps them until a later epoch has log, but on
+    a full volume the next writer needs that very space to replay.
+    """
+    has_no_files = not any(map(may_have_writers_files, facts.instance_pods))
     sizes = {disk.node.name: disk.claim.bytes for disk in read_disks(facts, config)}
     for pod in facts.storage_pods:
         size = sizes.get(pod.name)
         status = pod.storage_status
-        if size and status and status.claim != size:
-            yield SetClaim(pod=pod, size=size)
+        if not size or status is None:
+            continue
+        frees_orphans = has_no_files and status.orphaned_bytes > 0
+        if status.claim != size or frees_orphans:
+            yield SetClaim(pod=pod, size=size, frees_orphans=frees_orphans)
 
 
 def _add_page_nodes(a: StorageAssessment, config: VolumeConfig) -> Iterator[Action]:

@@ -63,6 +63,8 @@ def decide_membership(
         old = next((m for m in members if m.member.id == config.joining.replaces), None)
         far = is_far(joining, members)
         decision = decide_joining(old, joining, generation=int(config.generation), delay=delay, far=far)
+        if isinstance(decision, Complete) and old and _awaits_spill(old, members):
+            decision = Stay(reason=f"the writer moves its spilled pages off {old.member.name}, which needs free space")
     if isinstance(decision, Stay):
         return decision
     if isinstance(decision, Begin | Grow) and not facts.cluster.spec.image:
@@ -73,6 +75,11 @@ def decide_membership(
         return decision
     waits = f"four storage nodes must first adopt configuration {config.generation}"
     return Stay(reason=describe_later(config, facts.pods) or waits)
+
+
+def _awaits_spill(old: MemberHealth, members: Sequence[MemberHealth]) -> bool:
+    """Whether a member that is being replaced still has pages of the writer, and no other member needs a repair."""
+    return old.status is not None and old.status.protected_bytes > 0 and all(each.good for each in members)
 
 
 def is_adopted(facts: Facts, config: VolumeConfig) -> bool:

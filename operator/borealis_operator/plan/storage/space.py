@@ -24,6 +24,7 @@ NEARLY_FULL: Final = 0.85
 NEARLY_FULL_BACK: Final = 0.83
 FULL: Final = 0.95
 FULL_BACK: Final = 0.93
+NOTABLE: Final = FULL - FULL_BACK  # of a storage node; freeing less would not end a shortage
 ACKS: Final = (StorageState.EMPTY, StorageState.CATCHING_UP, StorageState.CURRENT)
 
 
@@ -33,7 +34,8 @@ class Fullness:
 
     name: str
     share: float  # used bytes, divided by its limit: its claim or its disk, whichever is smaller
-    lasting: float  # the same without spilled pages, which have lower priority than the log and page images
+    lasting: float  # the same without spilled pages
+    occupied: float  # `lasting`, and the writer's spilled pages, which the storage node must not delete
     acks: bool  # it takes part in commits
 
 
@@ -55,6 +57,11 @@ class Space:
         return (*self.members, *self.page_nodes)
 
     @property
+    def has_protected(self) -> bool:
+        """Whether the writer's spilled pages take a notable part of a storage node."""
+        return any(node.occupied - node.lasting >= NOTABLE for node in self.nodes)
+
+    @property
     def used(self) -> float | None:
         """The used fraction of the fullest storage node; None if no node reports its usage."""
         return max((node.share for node in self.nodes), default=None)
@@ -71,8 +78,8 @@ def judge_space(facts: Facts) -> Space:
     members = tuple(_measure(facts, facts.member_pods))
     names = {node.name for node in facts.volume.config.page_nodes} if facts.volume else set()
     page_nodes = tuple(_measure(facts, [pod for pod in facts.storage_pods if pod.name in names]))
-    full = sum(1 for member in members if member.lasting >= limit)
-    with_space = sum(1 for member in members if member.lasting < limit and member.acks)
+    full = sum(1 for member in members if member.occupied >= limit)
+    with_space = sum(1 for member in members if member.occupied < limit and member.acks)
     unheard = sum(1 for pod in facts.member_pods if pod.ip and pod.runs_unheard)
     needed = facts.write_quorum
     unknown = full + with_space < needed or with_space < needed <= with_space + unheard
@@ -101,7 +108,7 @@ def space_condition(space: Space, writer: Pod | None) -> Condition:
         message = f"{writer.name} has made the database read-only in time: {status.full}; {_outlook(space)}"
         return condition(SPACE, False, "Full", message)
     limit = NEARLY_FULL if space.before in ("", "Enough", NO_EVIDENCE) else NEARLY_FULL_BACK
-    if any(node.lasting >= limit for node in space.nodes):
+    if any(node.occupied >= limit for node in space.nodes):
         names = _names(space.nodes, limit)
         message = f"storage nodes are nearly full: {names}; {_outlook(space)}; it becomes read-only at {FULL:.0%}"
         return condition(SPACE, False, "NearlyFull", message)
@@ -115,6 +122,12 @@ def space_condition(space: Space, writer: Pod | None) -> Condition:
 
 
 def _outlook(space: Space) -> str:
+    if space.has_protected:
+        return f"the writer's spilled pages stay until a page image replaces them; {_describe_growth(space)}"
+    return _describe_growth(space)
+
+
+def _describe_growth(space: Space) -> str:
     """Describe whether the volume is growing, why it cannot grow, or how the user can enlarge it."""
     if space.growth.blocker:
         return f"the volume cannot grow: {space.growth.blocker}"
@@ -130,7 +143,13 @@ def _measure(facts: Facts, pods: Iterable[Pod]) -> Iterator[Fullness]:
         if status and disk > 0:
             limit = min(disk, _claimed(facts, pod) or disk)
             lasting = (status.bytes_used - status.spilled_bytes) / limit
-            yield Fullness(name=pod.name, share=status.bytes_used / limit, lasting=lasting, acks=status.state in ACKS)
+            yield Fullness(
+                name=pod.name,
+                share=status.bytes_used / limit,
+                lasting=lasting,
+                occupied=lasting + status.protected_bytes / limit,
+                acks=status.state in ACKS,
+            )
 
 
 def _claimed(facts: Facts, pod: Pod) -> int:

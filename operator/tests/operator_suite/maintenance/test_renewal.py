@@ -13,6 +13,7 @@ from ..pods.placed import deleted
 from ..pods.test_storage_rollout import passes
 from ..schemas import admit
 from ..stage import KEY, Stage, change, report_storage, start_cluster, told
+from ..storage.growing import fill
 from .upgraded import OPENS, OPENS_AT, WINDOW, ask_to_apply, is_asked, pending
 
 GIB = 1 << 30
@@ -160,3 +161,13 @@ def test_an_old_image_costs_what_has_changed_since(evicted: int, copy: int, log:
     pages = KeptPages(durable=0, log_start=0, images=(image(7, 10), image(7 + log, 10)), copy=copy)
     cache = CacheStatus(permanent=1, evicted_pages=evicted)
     assert measure_cost(InstanceStatus(name="i", role=Role.READER, attached_lsn=7, cache=cache), pages) == cost
+
+
+async def test_a_writer_whose_pages_fill_the_volume_is_renewed_once_its_statements_fail(mysql: Stage) -> None:
+    change(mysql, storage={"maxNodesPerZone": 2})
+    writer = mysql.status["writer"]
+    spill(mysql, [writer], GIB // 2)
+    for used, renewed in [(9.0, []), (9.6, [writer])]:
+        fill(mysql, used, spilled_bytes=GIB // 2, protected_bytes=GIB // 2)
+        await mysql.settle()
+        assert deleted(mysql) == renewed

@@ -1,7 +1,7 @@
-"""Spilled pages make claims grow, never make a volume read-only, and have a limit that needs no restart."""
+"""Spilled pages make claims grow, and have a limit that needs no restart. Only the writer's can fill a volume."""
 
 import pytest
-from borealis_engine.contract.status import InstanceStatus
+from borealis_engine.contract.status import InstanceStatus, StorageState
 from borealis_engine.volume.core.spill import choose_refusal_mark
 
 from ..stage import Stage, change, told
@@ -83,3 +83,29 @@ async def test_a_page_node_stays_until_the_instances_have_moved_their_blobs(grow
     hold(grown, name, 0.1, pages=0, spilled_bytes=0)
     await grown.settle()
     assert name not in page_nodes(grown)
+
+
+async def test_the_writers_pages_count_towards_a_full_volume(stage: Stage) -> None:
+    await declare(stage, maxNodesPerZone=2)
+    fill(stage, 9.6, pages=0.2, spilled_bytes=7 * GIB, protected_bytes=7 * GIB)
+    await a_while(stage, 10)
+    assert told(stage)["StorageSpace"]["reason"] == "Full"
+    assert "the writer's spilled pages stay" in told(stage)["StorageSpace"]["message"]
+
+
+async def test_a_replaced_member_that_has_returned_stays_until_the_writer_has_moved_its_pages(running: Stage) -> None:
+    uid = running.pod(NEAR)["metadata"]["uid"]
+    hold(running, NEAR, 2, spilled_bytes=GIB, protected_bytes=GIB)
+    running.world.unplug(uid, silent_for=1.0)
+    while config(running).joining is None:
+        running.now += 20
+        await a_while(running, 2)
+    joiner = config(running).joining.member.name
+    while not any(it.name == joiner and it.state is StorageState.CURRENT for it in running.world.statuses.values()):
+        await a_while(running, 2)
+    del running.world.unplugged[uid]
+    await a_while(running, 20)
+    assert "moves its spilled pages" in told(running)["StorageReplacement"]["message"]
+    hold(running, NEAR, 1, spilled_bytes=0, protected_bytes=0)
+    await running.settle()
+    assert NEAR not in [member.name for member in config(running).members]

@@ -28,6 +28,7 @@ from borealis_engine.instance.agent.attachment import (
 from borealis_engine.instance.agent.imaging.image_comparison import IN_PARTS, ComparisonPolicy
 from borealis_engine.instance.agent.imaging.imaging import Imaging
 from borealis_engine.instance.agent.imaging.own_rebase import OwnRebase
+from borealis_engine.instance.agent.imaging.replay_position import publish_replay_position
 from borealis_engine.instance.agent.imaging.replay_report import ReplayReport
 from borealis_engine.instance.agent.imaging.snapshot_imaging import SnapshotImaging
 from borealis_engine.instance.agent.replica import Replica
@@ -165,7 +166,10 @@ class Materializer:
 
     async def run(self, stopping: asyncio.Event) -> bool:
         """Make page images, and the backup if one is configured. Return False if the process must be restarted."""
-        tasks = [start_task(self._snapshots.run(lambda: self._state.fit), "the Snapshot request monitor")]
+        tasks = [
+            start_task(self._snapshots.run(lambda: self._state.fit), "the Snapshot request monitor"),
+            start_task(publish_replay_position(self.attachment, self._members), "the report of the replay position"),
+        ]
         try:
             if self.backup is None:
                 return await Supervisor(self).run(stopping)

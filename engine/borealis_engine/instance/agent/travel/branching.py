@@ -27,6 +27,7 @@ from borealis_engine.volume.client.log.leadership import Leadership
 from borealis_engine.volume.client.log.log_format import LogFormat
 from borealis_engine.volume.client.log.log_source import NearestLogSource
 from borealis_engine.volume.client.members import Members
+from borealis_engine.volume.core.history import find_logged_epoch
 from borealis_engine.volume.core.journal import NOBODY
 from borealis_engine.volume.core.messages import BacktrackMark, History
 from borealis_engine.volume.core.placement import largest_blob
@@ -147,7 +148,7 @@ class Branching:
                 history, durable = await NearestLogSource(self._members, zone=self._identity.zone).find_durable()
         except TimeoutError as error:
             raise FeedBroken("no storage node is reachable") from error
-        if any(entry.epoch > after and entry.start < durable for entry in history):
+        if find_logged_epoch(history, durable) > after:
             raise Overtaken("the log has continued in a later epoch")
         return history
 

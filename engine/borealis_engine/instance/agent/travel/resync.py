@@ -4,18 +4,18 @@ The writer shuts its server down, and its data directory begins a new branch of 
 
 Invariant: after the shutdown this directory is the only complete copy. It is kept, and the agent retries starting the
 branch, until that succeeds or another instance has served as the writer. An agent that is killed meanwhile resumes
-after its restart.
+after its restart. If pages of the directory are lost, the agent reports that, and leaves the next step to the user.
 """
 
 import asyncio
 import logging
 import time
-from collections.abc import Awaitable, Callable
-from contextlib import AsyncExitStack
+from collections.abc import Awaitable, Callable, Container
+from contextlib import AsyncExitStack, aclosing, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from borealis_engine.contract.formats import JsonValue
 from borealis_engine.contract.status import InstanceStatus, ResyncStatus, Role
@@ -25,18 +25,21 @@ from borealis_engine.instance.agent.replica import Replica
 from borealis_engine.instance.agent.roles import Writing
 from borealis_engine.instance.agent.travel.branching import Branching, Overtaken
 from borealis_engine.instance.agent.travel.restoration import FAILURES, Restored
+from borealis_engine.instance.images.cache.page_cache import LOST
 from borealis_engine.instance.images.capture import Capture
 from borealis_engine.instance.images.changed_files import ChangedFiles
 from borealis_engine.instance.images.image_choice import newest_usable
 from borealis_engine.instance.sql_engine.engine import SqlEngine
 from borealis_engine.instance.sql_engine.setup import InstanceSetup
 from borealis_engine.service.host.directories import discard, keep, list_kept, release
+from borealis_engine.service.host.errors import DirectoryDamaged
 from borealis_engine.volume.client.blob_names import read_names
 from borealis_engine.volume.client.blob_stream import BlobStream
-from borealis_engine.volume.client.errors import BlobAbsent, BlobsLost
+from borealis_engine.volume.client.errors import BlobAbsent, BlobsLost, FeedBroken, SpillUnreachable
 from borealis_engine.volume.core.history import STRANDED, backtracks, branch_start
 from borealis_engine.volume.core.messages import History
 from borealis_engine.volume.proto.manifest import parse_manifest
+from borealis_engine.volume.transport.tasks import describe_error
 
 log = logging.getLogger(__name__)
 NAME: Final = f"{STRANDED}resync"
@@ -50,6 +53,9 @@ SHUTDOWN: Final = "shutdown.json"
 NO_SPACE: Final = (
     "the storage nodes have no space for the changed pages; raise spec.storage.maxSize, or enlarge the claims"
 )
+IMAGING: Final = "the writer's changed pages become the next page image"
+OpenChanges: TypeAlias = Callable[[], Awaitable[ChangedFiles]]
+SALVAGE: Final = "repair that or drop the affected table, or else dump all data that can be read"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -98,6 +104,9 @@ class Resync:
         self._branching = branching
         self._on_change = on_change
         self._wanted = asyncio.Event()
+        self._is_abandoned = False  # `forget` resets it
+        if list_kept(setup.data):  # the operator must never see this pod without its claim to the only copy
+            self.status = ResyncStatus(running=True, message=IMAGING)
 
     @property
     def is_running(self) -> bool:
@@ -111,11 +120,18 @@ class Resync:
         """
         if lsn > branch_start(history) and not self._wanted.is_set():
             self._wanted.set()
+            assert self._attachment.replica is not None
+            self._attachment.replica.only_copy.is_certain = True
             self._tell("it is about to begin")
+
+    def abandon_failed(self) -> None:
+        """Discard the files if the resynchronization has failed, because the user recovers in another way."""
+        self._is_abandoned = self.status is not None and self.status.failed
 
     def forget(self) -> None:
         """Clear the resynchronization request and its status, because the writer's server has stopped."""
         self._wanted.clear()
+        self._is_abandoned = False
         self._report(None)
 
     async def serve(self, writing: Writing, explain_wait: Callable[[], str]) -> bool:
@@ -140,7 +156,7 @@ class Resync:
             self._tell(f"it begins {rest:.0f} s after the last one, so that clients can work in between")
             await asyncio.wait({leadership.ended}, timeout=left)
         while not leadership.ended.done():
-            blocker = explain_wait()
+            blocker = explain_wait() or _find_defect(replica)
             if not blocker:
                 await self._run(writing, replica, replica.changes)
                 return True
@@ -178,10 +194,13 @@ class Resync:
     async def _run(self, writing: Writing, replica: Replica, changes: ChangedFiles) -> None:
         log.warning("resynchronizing the replicas from this writer's data files")
         self._step("the writer shuts down")
+        if replica.cache is not None:
+            replica.cache.never_fail_writes(partial(self._step, NO_SPACE))
         lowest = await replica.server.shut_down(is_current=True)
         await self._attachment.stop_companions()
         if replica.cache is not None:
             await replica.cache.freeze()
+            await replica.cache.protect(writing.leadership.epoch)
         ended = Shutdown(epoch=writing.leadership.epoch, durable=writing.leadership.durable, lowest=lowest)
         await asyncio.to_thread(_keep_files, changes, ended)
         await writing.leadership.aclose(resign=True)
@@ -191,32 +210,53 @@ class Resync:
 
         await self._branch(ended, open_changes)
 
-    async def _branch(self, ended: Shutdown, open_changes: Callable[[], Awaitable[ChangedFiles]]) -> None:
-        """Start a new log branch from the stopped writer's files. Retry until it succeeds or a later epoch has log."""
-        self._step("the writer's changed pages become the next page image")
-        restored: Restored | None = None
-        stream = self._attachment.images.open_stream()
+    async def _branch(self, ended: Shutdown, open_changes: OpenChanges) -> None:
+        """Start a new log branch from the stopped writer's files. Return once those are no longer needed."""
+        self._step(IMAGING)
         try:
-            while True:
-                try:
-                    history = await self._branching.find_history(after=ended.epoch)
-                    restored = restored or await self._describe(await open_changes(), ended, history, stream)
-                    await self._branching.switch(
-                        restored, NAME, after=ended.epoch, on_full=partial(self._step, NO_SPACE)
-                    )
-                    return
-                except Overtaken as error:
-                    log.warning("stopped resynchronizing the replicas: %s", error)
-                    return
-                except FAILURES as error:
-                    log.warning("the replicas' resynchronization is interrupted: %s", error)
-                    self._step(f"it is repeated after an error: {error}")
-                    if restored is not None and isinstance(error, BlobsLost):
-                        restored = replace(restored, capture=await asyncio.to_thread(restored.capture.renew))
-                await asyncio.sleep(AGAIN_S)
+            async with aclosing(self._attachment.images.open_stream()) as stream:
+                failure = await self._repeat_attempts(ended, open_changes, stream)
+            if failure:
+                await self._await_recovery(ended, failure)
+        except Overtaken as error:
+            log.warning("stopped resynchronizing the replicas: %s", error)
         finally:
             release(self._setup.data)
-            await stream.aclose()
+
+    async def _repeat_attempts(self, ended: Shutdown, open_changes: OpenChanges, stream: BlobStream) -> str:
+        """Try to start the branch. Return an empty string after a success, or the reason why none is possible."""
+        changes: ChangedFiles | None = None
+        restored: Restored | None = None
+        lost = set[str]()  # blobs that a capture has been renewed to do without
+        while True:
+            try:
+                history = await self._branching.find_history(after=ended.epoch)
+                changes = changes or await open_changes()
+                restored = restored or await self._describe(changes, ended, history, stream)
+                await self._branching.switch(restored, NAME, after=ended.epoch, on_full=partial(self._step, NO_SPACE))
+                return ""
+            except Overtaken:
+                raise
+            except Exception as error:  # even a bug must not end the incarnation, which would discard the files
+                if _is_final(error, lost):
+                    return str(error)
+                is_expected = isinstance(error, FAILURES)
+                log.warning("the replicas' resynchronization is interrupted: %s", error, exc_info=not is_expected)
+                self._step(f"it is repeated after an error: {error if is_expected else describe_error(error)}")
+                if restored is not None and isinstance(error, BlobsLost):
+                    restored = replace(restored, capture=await asyncio.to_thread(restored.capture.renew))
+                    lost.add(error.blob)
+            await asyncio.sleep(AGAIN_S)
+
+    async def _await_recovery(self, ended: Shutdown, failure: str) -> None:
+        """Report a final failure until the user gives up the files. Raise Overtaken if the log continues."""
+        log.error("the replicas cannot be resynchronized from this writer's data files: %s", failure)
+        self._report(ResyncStatus(running=True, failed=True, message=failure))
+        self._attachment.state.become(Role.PROMOTING, f"the resynchronization has failed: {failure}")
+        while not self._is_abandoned:
+            await asyncio.sleep(AGAIN_S)
+            with suppress(FeedBroken):  # the status already has the more important error
+                await self._branching.find_history(after=ended.epoch)
 
     async def _describe(self, changes: ChangedFiles, ended: Shutdown, history: History, stream: BlobStream) -> Restored:
         directory = changes.directory
@@ -259,13 +299,33 @@ class Resync:
         self._report(ResyncStatus(running=False, message=message))
 
     def _step(self, message: str) -> None:
-        self._report(ResyncStatus(running=True, message=message))
-        self._attachment.state.become(Role.PROMOTING, message)
+        status = ResyncStatus(running=True, message=message)
+        if status != self.status or self._attachment.state.role is not Role.PROMOTING:
+            self._report(status)
+            self._attachment.state.become(Role.PROMOTING, message)
 
     def _report(self, status: ResyncStatus | None) -> None:
         if status != self.status:
             self.status = status
             self._on_change()
+
+
+def _find_defect(replica: Replica) -> str:
+    """Return why the writer's files cannot become a page image, or an empty string.
+
+    The server must then keep running, because it is the only way to read the rest of the data.
+    """
+    problem = replica.only_copy.problem
+    if replica.cache is not None and not replica.cache.spilled.store.is_whole:
+        problem = LOST
+    return f"{problem}; {SALVAGE}" if problem else ""
+
+
+def _is_final(error: Exception, lost: Container[str]) -> bool:
+    """Return whether no attempt can succeed after `error`. Earlier attempts have found the blobs in `lost` missing."""
+    if isinstance(error, BlobsLost):
+        return error.blob in lost
+    return isinstance(error, BlobAbsent | DirectoryDamaged) and not isinstance(error, SpillUnreachable)
 
 
 def _keep_files(changes: ChangedFiles, ended: Shutdown) -> None:

@@ -48,6 +48,7 @@ class CacheKeeper:
 
     def __init__(self, faults: PageFaults, spilled: SpilledPages, eviction: Eviction, tracking: FileTracking) -> None:
         self.waited_s = 0.0  # total time that the server's writes have waited for space
+        self.on_full: Callable[[], None] | None = None  # see `PageCache.never_fail_writes`
         self._faults = faults
         self._head = faults.map.head
         self._device = faults.map.data.stat().st_dev
@@ -143,7 +144,8 @@ class CacheKeeper:
         As the disk fills up, writes that enlarge a file are the first to be refused. Log writes are never refused.
         """
         if request.reason is SpaceReason.WAITS_FOR_RESERVE:
-            if self._can_free_space or request.descriptor is not None:  # that file may bring pages to spill
+            may_help = self._can_free_space or request.descriptor is not None  # that file may bring pages to spill
+            if may_help or self.on_full:
                 await self._wait(request.size, lambda: self._limits.least, lowest=self._limits.least)
             return True
         lowest = self._limits.own_reserve if request.reason is SpaceReason.WAITS_TO_ENLARGE else self._limits.least // 2
@@ -169,7 +171,9 @@ class CacheKeeper:
         try:
             while self._disk.free < level() + size:
                 is_harmless = self._disk.free >= lowest + size
-                if not self._can_free_space and (is_harmless or self._rounds >= fresh):
+                if self.on_full and self._spill_error and not is_harmless:
+                    self.on_full()
+                elif not self._can_free_space and (is_harmless or self._rounds >= fresh):
                     return False
                 for keeper in self._sharers:
                     keeper._request_round()

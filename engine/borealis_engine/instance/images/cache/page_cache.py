@@ -7,8 +7,9 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final, Self
+from typing import Any, Final, Self, TypeAlias
 
+from borealis_engine.contract.volume import Epoch
 from borealis_engine.instance.images.cache.cache_keeper import CacheKeeper
 from borealis_engine.instance.images.cache.eviction import Eviction, FindEvictable, mark_unsaved
 from borealis_engine.instance.images.cache.file_survey import SpillableFiles
@@ -33,6 +34,14 @@ from borealis_engine.volume.transport.tasks import start_task, stop_tasks
 log = logging.getLogger(__name__)
 DISCARD_ATTEMPTS: Final = 5  # a session that reads the page meanwhile keeps it on the disk
 MOST_RECALLED: Final = 128  # pages; more would probably be spilled again soon
+LOSS_S: Final = 1.0  # between two requests for the restart that a loss requires
+LOST: Final = "spilled pages are lost or unreachable"
+MayDiscard: TypeAlias = Callable[[str], Awaitable[bool]]  # whether a problem may be cured by a new data directory now
+
+
+async def always_discard(problem: str) -> bool:
+    """Allow a new data directory for any problem. This is right for a server whose changes all come from the log."""
+    return True
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -66,6 +75,7 @@ class PageCache:
         self._keeping: asyncio.Task[None] | None = None  # within `serve`, until `freeze`
         self._fence: Fence | None = None  # the last one
         self._is_closed = False
+        self._is_loaded = False
 
     @classmethod
     def create(
@@ -132,7 +142,8 @@ class PageCache:
     ) -> Self:
         """Restore a stopped server's disk cache from the state that an earlier agent process has saved with `dump`.
 
-        `source` is the page image from which missing pages are fetched.
+        `source` is the page image from which missing pages are fetched. The result can only be read: it does not know
+        which pages on the disk are dirty, so it must never evict one.
         """
         store = open_spill(dumped["lease"])
         store.load(dumped["store"])
@@ -145,6 +156,7 @@ class PageCache:
             for inode, path, size in dumped["in_image"]:
                 image.add(files.by_inode[inode], path, size)
         cache = cls(files, rules, image, store)
+        cache._is_loaded = True
         cache.faults.deferred.resume(dumped["deleted"], was_active=dumped["defers"])
         cache.spilled.load(dumped["spilled"], cache._files.by_inode)
         return cache
@@ -183,20 +195,25 @@ class PageCache:
 
     @asynccontextmanager
     async def serve(
-        self, *, halt: Callable[[], Awaitable[None]], is_writer: Callable[[], bool] = lambda: False
+        self,
+        *,
+        halt: Callable[[], Awaitable[None]],
+        is_writer: Callable[[], bool] = lambda: False,
+        may_discard: MayDiscard = always_discard,
     ) -> AsyncIterator[None]:
         """Serve the server's requests for pages and disk space, and run eviction, for the duration of the block.
 
         `halt` stops the server. It is called if spilled pages are lost, since only a new directory can replace them.
+        Until `may_discard` agrees, only the statements that need those pages fail.
         """
-        lost = asyncio.Queue[BlobAbsent]()
+        assert not self._is_loaded, "a loaded cache would evict dirty pages without spilling them"
 
         async def halt_after_loss() -> None:
-            log.error("spilled pages are lost, so the instance restarts from a page image: %s", await lost.get())
+            error = await self._await_loss(may_discard)
+            log.error("spilled pages are lost, so the instance restarts from a page image: %s", error)
             self.has_lost_pages.set()
             await halt()
 
-        self.spilled.on_lost = lost.put_nowait
         self.spilled.is_writer = is_writer
         self.faults.await_space = self._keeper.await_space
         self._keeping = start_task(self._keeper.run(), "the eviction of pages")
@@ -207,6 +224,31 @@ class PageCache:
         finally:
             await stop_tasks(watching)
             await self.freeze()
+
+    async def _await_loss(self, may_discard: MayDiscard) -> BlobAbsent:
+        """Wait until a read has missed spilled pages, and the directory may be discarded for that.
+
+        The loss is forgotten if the storage nodes return meanwhile, or if the pages' table is dropped.
+        """
+        store = self.spilled.store
+        while True:
+            error = await self.spilled.await_loss()
+            is_damaged = store.is_whole  # the copies exist, so their state will not show an end of the problem
+            while is_damaged or not store.is_whole:
+                if await may_discard(LOST):
+                    return error
+                await asyncio.sleep(LOSS_S)
+
+    async def protect(self, epoch: Epoch) -> None:
+        """Have the storage nodes keep all pages that are not on the disk, because they are the writer's of `epoch`."""
+        await self.spilled.store.protect(epoch, self.image.name if self.image else "")
+
+    def never_fail_writes(self, on_full: Callable[[], None]) -> None:
+        """From now on, let writes wait while the storage nodes refuse pages. `on_full` is called while one waits.
+
+        This is for a shutdown, which a failed write would turn into a crash.
+        """
+        self._keeper.on_full = on_full
 
     def restrict_eviction(self, find_evictable: FindEvictable) -> None:
         """Let `find_evictable` limit which pages may be evicted. Call this before `serve`.

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Final, Protocol, TypeAlias
 
-from borealis_engine.contract.volume import SPILL_LIMIT
+from borealis_engine.contract.volume import SPILL_LIMIT, Epoch
 from borealis_engine.volume.client.errors import BlobAbsent, SpillRefused
 from borealis_engine.volume.proto.manifest import Piece
 
@@ -18,6 +18,13 @@ class SpillStore(Protocol):
     @property
     def limit(self) -> int:
         """The quota for spilled data, in bytes. Above it, statements that enlarge files fail; `put` still works."""
+
+    @property
+    def is_whole(self) -> bool:
+        """Whether no blob is known to be lost, or to have long been unreachable."""
+
+    async def protect(self, epoch: Epoch, image: str = "") -> None:
+        """Have the storage nodes keep all blobs, and the page image `image`, for the writer of `epoch`."""
 
     async def put(self, blob: bytes, *, for_replay: bool = False) -> str:
         """Upload a blob of changed pages, and return its name, which is its SHA-256.
@@ -51,9 +58,13 @@ class NoSpill:
     """The `SpillStore` of a server without storage nodes, such as one that verifies a backup."""
 
     limit = SPILL_LIMIT
+    is_whole = True
 
     def __init__(self, lease: str | None = None) -> None:
         self.lease = lease or ""
+
+    async def protect(self, epoch: Epoch, image: str = "") -> None:
+        """Do nothing: there is no storage node."""
 
     async def put(self, blob: bytes, *, for_replay: bool = False) -> str:
         """Raise SpillRefused for any blob."""

@@ -9,6 +9,7 @@ Invariants:
 - A blob is released once none of its pages is live and no read of it is under way.
 """
 
+import asyncio
 import struct
 from collections import Counter, defaultdict
 from collections.abc import Callable, Container, Iterator, Mapping
@@ -62,7 +63,7 @@ class SpilledPages:
         self.size = 0  # bytes of all blobs
         self.written = 0  # pages that were ever spilled, without those that a compaction has moved
         self.is_writer: Callable[[], bool] = lambda: False
-        self.on_lost: Callable[[BlobAbsent], None] = lambda error: None
+        self._loss: asyncio.Future[BlobAbsent] | None = None  # see `await_loss`
         self._key = AESGCM.generate_key(256)
         self._cipher = AESGCM(self._key)
         self._numbers = 0  # of layers that were ever sealed
@@ -116,8 +117,14 @@ class SpilledPages:
             try:
                 return await self._reader.read(parts)
             except BlobAbsent as error:
-                self.on_lost(error)
+                if self._loss is not None and not self._loss.done():
+                    self._loss.set_result(error)
                 raise
+
+    async def await_loss(self) -> BlobAbsent:
+        """Wait until a read fails because its blob is lost or has long been unreachable, and return that error."""
+        self._loss = asyncio.get_running_loop().create_future()
+        return await self._loss
 
     async def write(self, wanted: Wanted, read: ReadPages) -> None:
         """Upload changed pages to the storage nodes as one blob, superseding earlier uploads of those pages.

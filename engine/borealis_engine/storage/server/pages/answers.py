@@ -46,6 +46,7 @@ from borealis_engine.volume.core.messages import (
     PutBlob,
     Reason,
     ReleaseBlobs,
+    Replayed,
     RequestImage,
     StandbyFeedback,
 )
@@ -72,14 +73,16 @@ class Pages:
         self._shell = shell
         self._store = store
         self._blobs = store.blobs
-        self.inventory = PageInventory(store.blobs, shell.node.member, lambda: shell.node.config)
+        self.inventory = PageInventory(
+            store.blobs, shell.node.member, lambda: shell.node.config, protected=lambda: spill.leases.protected_images
+        )
         self.fetch = PageFetch(shell, self.inventory)
         self._uploads: dict[tuple[Conn, str], BlobUpload] = {}
         self._throttle = CatchupThrottle()  # for other storage nodes; instances wait for what they read
         self._hot = threading.Lock()  # of the list of hot pages
         self._feedback = FeedbackBoard()
         self._board = ImageBoard()
-        self._spill = spill
+        self.spill = spill
         self._spill_answers = SpillAnswers(store.spill, spill, shell.metrics)
         self._native = NativeRanges(store.disk.root / FOLDER) if isinstance(store.disk, RealDisk) else None
 
@@ -130,6 +133,8 @@ class Pages:
                 stream.send_bulk(self._feedback.note(told))
             case ImageFeedback() as report:
                 stream.send_bulk(self._board.note(report))
+            case Replayed() as replayed:
+                stream.send_bulk(self._board.note_replayed(replayed))
             case RequestImage(end=end):
                 stream.send_bulk(self._board.request(end))
             case ReleaseBlobs(blobs=blobs):
@@ -195,7 +200,7 @@ class Pages:
             upload.abandon()
 
     def _check_space(self, size: int) -> None:
-        self._spill.yield_space(size)
+        self.spill.yield_space(size)
         if not self._shell.space.takes_pages(size, is_read_only=self._board.is_full):
             raise DiskFull(FOR_LOG)
 

@@ -2,8 +2,9 @@
 
 A blob is *named* while a registered page image references it. Invariants: a named blob that is assigned to this node is
 never deleted. A blob that is not named yet is kept for a grace period (GRACE_S) after its uploader's last request for
-it. A page image is kept, regardless of the leader's retention plan, while an instance starts from it or a clone has
-pinned it. A page image that was made for a Snapshot is kept for the same grace period, to allow time for pinning it.
+it. A page image is kept, regardless of the leader's retention plan, while an instance starts from it, a clone has
+pinned it, or a writer has protected it. A page image that was made for a Snapshot is kept for the same grace period, to
+allow time for pinning it.
 
 All times come from a monotonic clock, so a jump of the system clock causes no deletion.
 """
@@ -40,15 +41,18 @@ class PageInventory:
         member: MemberId,
         config: Callable[[], VolumeConfig],
         *,
+        protected: Callable[[], frozenset[str]] = frozenset,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         """Track the blobs and page images of the storage node `member`.
 
-        `config` returns the volume's current configuration, and `clock` the monotonic time in seconds.
+        `config` returns the volume's current configuration, and `clock` the monotonic time in seconds. `protected`
+        returns the page images that the data directories of writers need.
         """
         self.blobs = blobs
         self._member = member
         self._config = config
+        self._protected = protected
         self._clock = clock
         self.grace_s = GRACE_S
         self._lock = threading.Lock()  # makes each check and its resulting action atomic
@@ -67,6 +71,11 @@ class PageInventory:
         self.followed: Retain | None = None  # the last message of a leader
 
     # --- images ----------------------------------------------------------------------------------------------------
+
+    @property
+    def pinned(self) -> frozenset[str]:
+        """The page images that stay whatever the retention plan says, even if nobody reads them for a long time."""
+        return self._protected().union(self._config().lent)
 
     def publish(self, manifest: str, *, complete: bool) -> int:
         """Register a page image, and return how many of its blobs are assigned to this node but missing.
@@ -93,7 +102,7 @@ class PageInventory:
         known = self.blobs.images.get(image.manifest)
         if known is not None and known.complete:
             return False
-        kept = image.manifest in self._retained or image.manifest in self._config().lent
+        kept = image.manifest in self._retained or image.manifest in self.pinned
         return kept or image.redo >= find_newest(self.blobs.images, self._retained)
 
     def retain(self, images: Collection[str]) -> None:
@@ -225,7 +234,7 @@ class PageInventory:
         return self._survey.look()
 
     def _outdated(self) -> set[str]:
-        return find_outdated(self.blobs.images, self._retained).difference(self._config().lent, self._unlent)
+        return find_outdated(self.blobs.images, self._retained).difference(self.pinned, self._unlent)
 
     def _is_named(self, blob: str) -> bool:
         """Return whether a registered page image may reference the blob.

@@ -24,6 +24,7 @@ from borealis_engine.storage.server.pages.answers import Pages
 from borealis_engine.storage.server.pages.inventory import GRACE_S, ImageOutdated
 from borealis_engine.storage.server.pages.survey import PageView
 from borealis_engine.volume.core.attachable import find_attachable
+from borealis_engine.volume.core.history import find_logged_epoch
 from borealis_engine.volume.core.messages import HeldImage
 
 log = logging.getLogger(__name__)
@@ -65,6 +66,7 @@ class PageKeeper:
         self._shell = shell
         self._inventory = pages.inventory
         self._fetch = pages.fetch
+        self._spill = pages.spill
         self._pace = pace
         self._journal = journal
         pages.inventory.grace_s = pace.grace_s
@@ -123,6 +125,7 @@ class PageKeeper:
         rests = self._is_at_rest()
         if not rests and time.monotonic() - self._learnt_at >= self._pace.learn_s:
             self._learn()
+        self._end_protections()
         for image in self._inventory.forget_images():
             log.info("removed page image %s, which is no longer retained", image[:12])
         self._tell_core()
@@ -136,6 +139,14 @@ class PageKeeper:
             self._drop(view)
         elif rests:
             self._show(view)  # if it shows work, the next pass asks the members first
+
+    def _end_protections(self) -> None:
+        """Stop protecting the pages of the writers whose epochs this member's log has left behind."""
+        if self._spill.leases.protections:
+            node = self._shell.node
+            with self._shell.lock:
+                logged = find_logged_epoch(node.feed_history, node.readable)
+            self._spill.note_logged(logged)
 
     def _show(self, view: PageView) -> None:
         before, self.view = self.view, view
@@ -173,6 +184,8 @@ class PageKeeper:
         lists = self._thread.ask(self._fetch.list_images())
         is_member = self._shell.node.keeps_log
         config = self._shell.node.config
+        for each in lists.values():  # a leader plans the retention only once its epoch has log
+            self._spill.note_logged(each.epoch)
         if not is_member and len(lists) >= config.write_quorum:
             # Neither the leader nor the instances report to a page node which images they need. An image that none of
             # four members lists is not needed.
@@ -180,7 +193,7 @@ class PageKeeper:
             self._inventory.retain({image.manifest for image in listed})
         if len(lists) >= config.write_quorum:
             self._inventory.forget_damaged({image.manifest for each in lists.values() for image in each.images})
-        useful = find_attachable(lists.values(), config.lent)
+        useful = find_attachable(lists.values(), self._inventory.pinned)
         known = [self._learn_image(image) for image in useful if self._inventory.wants(image)]
         # Four members know each committed image, so one of any three does. This node is none of them while it is new.
         if all(known) and len(lists) >= min(config.read_quorum, len(config.storage_nodes) - 1):

@@ -50,6 +50,9 @@ class SpillAnswers:
             case m.RenewSpill():
                 self._renew(request)
                 stream.send(m.SpillRenewed(stamp=self._keeper.stamp))
+            case m.ProtectSpill():
+                self._keeper.protect(request)
+                stream.send(m.SpillRenewed(stamp=self._keeper.stamp))
             case m.ListSpill(lease=lease, after=after):
                 names = (blob.name for blob in self._blobs.list_blobs(lease) if blob.name > after)
                 stream.send_bulk(m.SpillList(blobs=tuple(heapq.nsmallest(m.MAX_SPILL_NAMES, names))))

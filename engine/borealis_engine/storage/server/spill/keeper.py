@@ -2,7 +2,7 @@
 
 An instance keeps its spilled pages on a storage node by renewing a lease. Invariant: only time during which this
 process runs counts towards the expiry. So after the node was down or frozen, instances still have time to renew.
-`core.spill` defines the thresholds of free space.
+`core.spill` defines the thresholds of free space, and `core.spill_leases` which leases may be deleted.
 """
 
 import logging
@@ -12,8 +12,10 @@ from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Final, Protocol
 
+from borealis_engine.contract.volume import Epoch
 from borealis_engine.storage.disk.errors import DiskFull
 from borealis_engine.storage.disk.member import Store
+from borealis_engine.storage.disk.protections import read_protections, write_protections
 from borealis_engine.storage.disk.spill import PrivateBlob, PrivateUpload
 from borealis_engine.storage.server.clock import StallFreeClock
 from borealis_engine.storage.server.fault_isolation import isolate_task
@@ -21,14 +23,17 @@ from borealis_engine.storage.server.metrics import StorageMetrics
 from borealis_engine.storage.server.space import Space
 from borealis_engine.storage.server.spill.log_rate import LogRate
 from borealis_engine.volume.core.member.node import Node
+from borealis_engine.volume.core.messages import ProtectSpill
 from borealis_engine.volume.core.spill import (
     ABANDONED_S,
     LEASE_S,
+    ORPHANED_S,
     Loss,
     choose_refusal_mark,
     choose_replay_allowance,
     choose_yield_mark,
 )
+from borealis_engine.volume.core.spill_leases import SpillLeases
 
 log = logging.getLogger(__name__)
 
@@ -60,29 +65,35 @@ class SpillKeeper:
         self._store = store
         self._blobs = store.spill
         self._rate = LogRate()
-        self._renewed = dict.fromkeys(self._blobs.list_leases(), shell.clock.now())  # when, by lease
-        self._replaying = set(self._renewed)  # leases whose last first copy was for replay; after a start, any may be
-        self._lock = threading.Lock()  # one thread at a time decides about space
+        self.leases = SpillLeases(self._blobs.list_leases(), read_protections(store.disk), now=shell.clock.now())
+        self._stored = self.leases.protections  # those on the disk
+        self._lock = threading.RLock()  # one thread at a time decides about space and protections
         self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="spill")
         self._job: Future[None] | None = None
 
     @property
     def headroom(self) -> int:
         """The free space in bytes below which spilled pages are refused; 0 while no instance spills to this node."""
-        if not self._renewed:
+        if not self.leases.is_used:
             return 0
         return choose_refusal_mark(self._store.bytes_used + self._shell.space.free, self._rate.fastest)
 
     @property
-    def is_used(self) -> bool:
-        """Whether any instance has a lease for spilled pages on this node."""
-        return bool(self._renewed)
+    def protected_bytes(self) -> int:
+        """The size of the spilled pages of writers, which the log and page images cannot displace."""
+        return sum(size for lease, size in self._blobs.measure_leases().items() if lease in self.leases.protections)
+
+    @property
+    def orphaned_bytes(self) -> int:
+        """The part of `protected_bytes` whose writer has stopped renewing its lease."""
+        sizes = self._blobs.measure_leases()
+        return sum(sizes.get(lease, 0) for lease in self._list_orphaned())
 
     def beat(self) -> None:
         """Start deleting spilled pages in the background if their instance no longer renews them, or space is short."""
         node = self._shell.node
         self._rate.observe(self._shell.clock.now(), node.durable.flush, is_current=not node.catching_up)
-        if not self._renewed or (self._job is not None and not self._job.done()):
+        if not self.leases.is_used or (self._job is not None and not self._job.done()):
             return
         if self._list_silent(LEASE_S) or self._must_yield(0):
             self._job = self._thread.submit(isolate_task, self._clean_up, self._shell.fail)
@@ -93,12 +104,32 @@ class SpillKeeper:
 
     def renew(self, lease: str) -> None:
         """Restart the expiry timer of `lease`, under which one instance keeps its spilled pages on this node."""
-        self._renewed[lease] = self._shell.clock.now()
+        self.leases.renew(lease, self._shell.clock.now())
+
+    def protect(self, protection: ProtectSpill) -> None:
+        """Durably protect a writer's lease. After DiskFull, the protection holds until this process exits."""
+        with self._lock:
+            self.leases.protect(protection)
+            protections = self.leases.protections
+            if protections.items() - self._stored.items():
+                write_protections(self._store.disk, protections.values())
+                self._stored = protections
+
+    def note_logged(self, epoch: Epoch) -> None:
+        """End the protection of the writers before `epoch`, which has durable log."""
+        with self._lock:
+            self.leases.note_logged(epoch)
+
+    def release_orphans(self) -> None:
+        """Delete the pages of the writers that no longer renew them. The operator knows that their files are gone."""
+        with self._lock:
+            for lease in self._list_orphaned():
+                self._expire(lease)
 
     def end_lease(self, lease: str) -> int:
         """Delete all pages that an instance has spilled under `lease`, and return the number of bytes freed."""
-        self._renewed.pop(lease, None)
-        self._replaying.discard(lease)
+        with self._lock:
+            self.leases.end(lease)
         return sum(self._blobs.drop(lease, blob.name) for blob in self._blobs.list_blobs(lease))
 
     def admit(self, blob: PrivateBlob, *, spare: bool, for_replay: bool) -> PrivateUpload:
@@ -117,13 +148,11 @@ class SpillKeeper:
             self._drop_abandoned(is_short)
             if not spare:
                 self._drop_spare(is_short)
-            is_urgent = for_replay and not spare and self._shell.space.takes_log(blob.size)
+            is_urgent = for_replay and not spare and self._can_keep_for_replay(blob.size)
             if is_short() and not is_urgent:
                 raise DiskFull(NO_SPACE)
-            if for_replay:
-                self._replaying.add(blob.lease)
-            elif not spare:
-                self._replaying.discard(blob.lease)
+            if not spare:
+                self.leases.note_purpose(blob.lease, for_replay=for_replay)
             return self._blobs.begin(blob)
 
     def yield_space(self, size: int) -> None:
@@ -137,8 +166,10 @@ class SpillKeeper:
         with self._lock:
             self._drop_abandoned(is_short)
             self._drop_spare(is_short)
-            while is_short() and (leases := self._list_revocable()):
-                lease = max(leases, key=self._measure_lease)
+            while is_short():
+                lease = self.leases.choose_revoked(self._blobs.measure_leases(), allowance=self._allowance)
+                if lease is None:
+                    return
                 freed = self._note_loss(Loss.REVOKED, self.end_lease(lease))
                 log.warning("deleted the %d bytes of spilled pages of lease %s: %s", freed, lease, NO_SPACE)
 
@@ -148,8 +179,9 @@ class SpillKeeper:
 
     def _clean_up(self) -> None:
         self.yield_space(0)
-        for lease in self._list_silent(LEASE_S):
-            self._expire(lease)
+        with self._lock:
+            for lease in self._list_silent(LEASE_S):
+                self._expire(lease)
 
     def _drop_abandoned(self, is_short: Callable[[], bool]) -> None:
         for lease in self._list_silent(ABANDONED_S):
@@ -177,25 +209,22 @@ class SpillKeeper:
         return size
 
     def _list_silent(self, seconds: float) -> list[str]:
-        """Return the instances' leases on spilled pages that were not renewed for `seconds`, oldest renewal first."""
-        since = self._shell.clock.now() - seconds
-        renewals = sorted((at, lease) for lease, at in self._renewed.copy().items())
-        return [lease for at, lease in renewals if at < since]
+        return self.leases.list_expired(self._shell.clock.now() - seconds)
 
-    def _list_revocable(self) -> list[str]:
-        """Return the leases, each the spilled pages of one instance, that may be evicted next to free space.
+    def _list_orphaned(self) -> list[str]:
+        return self.leases.list_orphaned(self._shell.clock.now() - ORPHANED_S)
 
-        Pages that were spilled for SQL statements go first. Pages that were spilled for log replay are evicted only
-        when no others remain, and only if they exceed the space that is guaranteed to replay.
+    @property
+    def _allowance(self) -> int:
+        return choose_replay_allowance(self._store.bytes_used + self._shell.space.free)
+
+    def _can_keep_for_replay(self, size: int) -> bool:
+        """Return whether `size` bytes for replay fit, without making the node revoke a lease right afterwards.
+
+        A refusal tells the instance what it lacks. A revocation would only restart it, again and again.
         """
-        leases = self._blobs.list_leases()
-        if others := [lease for lease in leases if lease not in self._replaying]:
-            return others
-        allowance = choose_replay_allowance(self._store.bytes_used + self._shell.space.free)
-        return leases if self._blobs.bytes_used > allowance else []
-
-    def _measure_lease(self, lease: str) -> int:
-        return sum(blob.size for blob in self._blobs.list_blobs(lease))
+        is_allowed = self._blobs.bytes_used - self.protected_bytes + size <= self._allowance
+        return self._shell.space.takes_log(size) and (is_allowed or not self._is_below(choose_yield_mark, size))
 
     def _must_yield(self, size: int) -> bool:
         return self._blobs.bytes_used > 0 and self._is_below(choose_yield_mark, size)

@@ -18,6 +18,7 @@ from borealis_engine.testing.simulator.bugs.key_mutants import KEYS
 from borealis_engine.testing.simulator.bugs.mutant import Mutant
 from borealis_engine.testing.simulator.bugs.region_mutants import REGIONS
 from borealis_engine.testing.simulator.bugs.retention_mutants import DROPPED
+from borealis_engine.testing.simulator.bugs.spill_mutants import SPILLS
 from borealis_engine.volume.core import quorum
 from borealis_engine.volume.core.drain import Drain
 from borealis_engine.volume.core.effects import Conn, Send
@@ -392,6 +393,7 @@ MUTANTS: Final = (
     *DAMAGE,
     *DROPPED,
     *CUTS,
+    *SPILLS,
     *KEYS,
     Mutant(name="effects carried out in the middle of older ones", patches=((Drain, "run", _overtake),)),
     Mutant(name="the generation of an append ignored", patches=((Node, "receive", _append_of_any_generation),)),

@@ -62,6 +62,7 @@ class Oracle:
         self.history = HistoryOracle()
         self.image = ""
         self.elections = 0
+        self.logged = 0  # the latest epoch that has durable log
         self.truncations = 0
         self.fed = 0
         self._owners: dict[int, str] = {}  # by epoch
@@ -208,6 +209,7 @@ class Oracle:
         require(self._highest.get(owner, (0, 0)) < (epoch, lsn), "D is monotone at its writer", owner, epoch, lsn)
         self._highest[owner] = (epoch, lsn)
         history = self._histories[epoch]
+        self.logged = max([self.logged, *(entry.epoch for entry in history if entry.start < lsn)])
         start = self.end
         if lsn <= start:
             self._same(history, max(history[-1].start, wal.BASE), lsn)

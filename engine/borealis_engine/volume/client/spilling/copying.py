@@ -19,7 +19,13 @@ from borealis_engine.volume.client.errors import BlobUnavailable, SpillRefused
 from borealis_engine.volume.client.hedging import Hearing, ask_in_turn
 from borealis_engine.volume.client.spilling.ledger import CopyRole, Ledger
 from borealis_engine.volume.client.spilling.reading import SpillReader
-from borealis_engine.volume.client.spilling.requests import NodeOutdated, converse_about_spill, is_refusal, put_spill
+from borealis_engine.volume.client.spilling.requests import (
+    NodeOutdated,
+    converse_about_spill,
+    is_refusal,
+    protect_spill,
+    put_spill,
+)
 from borealis_engine.volume.core.messages import BeginSpill, Reason
 from borealis_engine.volume.core.spill import count_copies, order_hosts
 from borealis_engine.volume.transport.errors import NetError, RequestRefused
@@ -118,6 +124,7 @@ class Copier:
 
         async def upload(member: Member, hearing: Hearing) -> bool:
             async with converse_about_spill(self._connections, member) as conversation:
+                await protect_spill(conversation, ledger.protection)
                 await put_spill(conversation, request, data)
             self._usual_s += (hearing.silent_s - self._usual_s) / 4
             ledger.add_copy(blob, member.id, CopyRole.SPARE if spare else CopyRole.NEEDED)

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 
 from borealis_engine.contract.volume import MemberId
-from borealis_engine.volume.core.messages import MAX_SPILL_NAMES, RenewSpill
+from borealis_engine.volume.core.messages import MAX_SPILL_NAMES, ProtectSpill, RenewSpill
 
 
 class CopyRole(Enum):
@@ -44,6 +44,7 @@ class Ledger:
         change to its copies.
         """
         self.lease = lease
+        self.protection: ProtectSpill | None = None  # None until the instance is promoted
         self.sizes: dict[str, int] = {}  # the bytes of each blob that was not released
         self.hosts: dict[MemberId, Host] = {}
         self.unchecked = set[str]()  # blobs that may have too few copies, or too many
@@ -61,6 +62,10 @@ class Ledger:
         copies = self.list_copies(blob)
         sound = (id for id, role in copies.items() if role is not CopyRole.DAMAGED and self.hosts[id].is_dependable)
         return sorted(sound, key=lambda id: copies[id] is not CopyRole.NEEDED)
+
+    def find_unreadable(self) -> set[str]:
+        """Return the blobs that have no copy, or only copies on nodes that have long been unreachable."""
+        return set(self.sizes).difference(*(host.copies for host in self.hosts.values() if not host.is_away))
 
     def add_copy(self, blob: str, id: MemberId, role: CopyRole) -> None:
         """Record that a node has stored a copy of a blob. `role` says whether the copy is needed or redundant."""

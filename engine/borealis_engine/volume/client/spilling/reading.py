@@ -17,7 +17,7 @@ from borealis_engine.contract.volume import Member
 from borealis_engine.service.backoff import Backoff
 from borealis_engine.volume.client.batching import Batches
 from borealis_engine.volume.client.connections import KEPT, Connections
-from borealis_engine.volume.client.errors import BlobAbsent, BlobUnavailable
+from borealis_engine.volume.client.errors import BlobAbsent, BlobUnavailable, SpillUnreachable
 from borealis_engine.volume.client.hedging import Hearing, ask_in_turn
 from borealis_engine.volume.client.spilling.ledger import CopyRole, Ledger
 from borealis_engine.volume.client.spilling.requests import NodeOutdated, converse_about_spill, get_spill, is_refusal
@@ -112,19 +112,15 @@ class SpillReader:
             if (answer := await self._ask_round(blob, ask, errors)) is not None:
                 return answer
             reasons = "; ".join(f"{name}: {error}" for name, error in errors.items()) or "no storage node has a copy"
-            if all(self._is_hopeless(member, errors) for member in self._list_sources(blob)):
+            sound = [node for node in self._list_sources(blob) if not isinstance(errors.get(node.name), CopyDamaged)]
+            if not sound:
                 raise BlobAbsent(f"private blob {blob} is lost: {reasons}")
+            if all(self._ledger.hosts[node.id].is_away for node in sound):  # a restart is better than a longer wait
+                raise SpillUnreachable(f"private blob {blob} is unreachable: {reasons}")
             until = until or time.monotonic() + PATIENCE_S
             if time.monotonic() > until:
                 raise BlobUnavailable(f"no storage node gives private blob {blob}: {reasons}")
             await backoff.wait()
-
-    def _is_hopeless(self, member: Member, errors: Mapping[str, NetError]) -> bool:
-        """Return whether retrying a node is pointless, because its copy is damaged or it has long been unreachable.
-
-        If that applies to all copies of a blob, it is better to fail the read and restart the instance than to wait.
-        """
-        return isinstance(errors.get(member.name), CopyDamaged) or self._ledger.hosts[member.id].is_away
 
     async def _ask_round(
         self, blob: str, ask: Callable[[Member, Hearing], Awaitable[T]], errors: dict[str, NetError]

@@ -15,7 +15,13 @@ from typing import Final
 from borealis_engine.contract.volume import Member, MemberId
 from borealis_engine.volume.client.connections import Connections
 from borealis_engine.volume.client.spilling.ledger import Ledger
-from borealis_engine.volume.client.spilling.requests import NodeOutdated, converse_about_spill, list_spill, renew_spill
+from borealis_engine.volume.client.spilling.requests import (
+    NodeOutdated,
+    converse_about_spill,
+    list_spill,
+    protect_spill,
+    renew_spill,
+)
 from borealis_engine.volume.transport.dial import Conversation
 from borealis_engine.volume.transport.errors import NetError
 
@@ -76,6 +82,7 @@ class Renewal:
                 if stamp != self._stamp or time.monotonic() - self._listed_at > LIST_S:
                     await self._compare(conversation)
                     self._stamp = stamp
+                await protect_spill(conversation, self._ledger.protection)
             self._failing_since = None
         except NodeOutdated:
             await self._lose_all()

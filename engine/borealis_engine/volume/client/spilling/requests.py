@@ -14,7 +14,7 @@ from borealis_engine.contract.volume import Member
 from borealis_engine.volume.client.connections import Connections
 from borealis_engine.volume.client.requests import STORE_S, expect
 from borealis_engine.volume.core import messages as m
-from borealis_engine.volume.proto.bodies import SPILLING
+from borealis_engine.volume.proto.bodies import PROTECTING, SPILLING
 from borealis_engine.volume.proto.frames import PIECE
 from borealis_engine.volume.transport.dial import Conversation
 from borealis_engine.volume.transport.errors import NetError, RequestRefused
@@ -25,14 +25,16 @@ class NodeOutdated(NetError):
 
 
 @asynccontextmanager
-async def converse_about_spill(connections: Connections, member: Member) -> AsyncIterator[Conversation]:
-    """Check out a connection for spill requests. Raise NodeOutdated if the node's release does not support them."""
+async def converse_about_spill(
+    connections: Connections, member: Member, *, since: int = SPILLING
+) -> AsyncIterator[Conversation]:
+    """Check out a connection for requests of protocol version `since`. Raise NodeOutdated if the node lacks it."""
     async with connections.conversation(member) as conversation:
         if conversation.version < SPILLING:
             # Every release answers this question, and each answer names the node's version
             await conversation.send(m.StandbyFeedback())
             await conversation.receive()
-        if conversation.version >= SPILLING:
+        if conversation.version >= since:
             yield conversation
             return
     raise NodeOutdated("it runs an earlier release")
@@ -71,6 +73,15 @@ async def renew_spill(conversation: Conversation, request: m.RenewSpill | m.EndS
     """
     await conversation.send(request)
     return expect(await conversation.receive(STORE_S), m.SpillRenewed).stamp
+
+
+async def protect_spill(conversation: Conversation, request: m.ProtectSpill | None) -> bool:
+    """Protect a writer's lease on a storage node. Return False without a request, or if the node's release cannot."""
+    if request is None or conversation.version < PROTECTING:
+        return False
+    await conversation.send(request)
+    expect(await conversation.receive(STORE_S), m.SpillRenewed)
+    return True
 
 
 async def list_spill(conversation: Conversation, lease: str) -> set[str]:

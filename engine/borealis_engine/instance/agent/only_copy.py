@@ -1,0 +1,101 @@
+"""Keeps a writer's data directory usable for as long as it may be the only usable copy of some commits.
+
+A damaged page, lost spilled pages and log that exceeds the volume are all cured by a restart from a page image. That
+restart loses commits if the log does not replay.
+
+Invariant: a writer discards its directory by choice only after the materializer has replayed the commits that preceded
+the problem, and never once a replica has stopped or diverged. It does not wait if no materializer has ever reported.
+"""
+
+import logging
+import time
+from contextlib import closing
+from dataclasses import dataclass
+from typing import Final
+
+from borealis_engine.contract.volume import Epoch
+from borealis_engine.instance.images.cache.page_cache import PageCache
+from borealis_engine.service.grid import sleep_on_grid
+from borealis_engine.service.rest import sleep_or_rest
+from borealis_engine.volume.client.connections import Connections
+from borealis_engine.volume.client.image_feedback import exchange_replayed
+from borealis_engine.volume.client.log.leadership import Leadership
+from borealis_engine.volume.client.members import Members
+from borealis_engine.volume.core.messages import Replayed
+
+log = logging.getLogger(__name__)
+RESTART: Final = "the restart of the writer"  # a key of an instance's `faults`
+PROTECT_S: Final = 2.0
+ASK_S: Final = 0.5  # between two questions to the storage nodes, at least
+SOLVED_S: Final = 10.0  # a problem has ended if its restart was not requested again for so long
+USUAL_S: Final = 10.0  # a longer wait for the materializer is a fault
+
+
+@dataclass(slots=True, kw_only=True)
+class _Request:
+    end: Replayed  # of the durable log when the problem was found
+    first_at: float
+    last_at: float = float("-inf")
+
+
+class OnlyCopy:
+    """Decides whether an instance may discard its present data directory. A reader always may."""
+
+    def __init__(self) -> None:
+        self.is_certain = False  # a replica has stopped or diverged; nothing resets it
+        self._writer: tuple[Leadership, Members] | None = None
+        self._requests: dict[str, _Request] = {}  # by problem
+
+    @property
+    def problem(self) -> str:
+        """The problem for which the writer is waiting to restart; empty if there is none."""
+        return next(iter(self._list_open()), "")
+
+    @property
+    def fault(self) -> str:
+        """The text for the status if that wait is unusually long; otherwise empty."""
+        for problem, request in self._list_open().items():
+            if request.last_at - request.first_at > USUAL_S:
+                return f"waits until a replica has its commits (see condition ReplayRunning), although {problem}"
+        return ""
+
+    def note_promotion(self, leadership: Leadership, members: Members) -> None:
+        """Record that the directory now receives commits before any other."""
+        self._writer = (leadership, members)
+
+    async def may_discard(self, problem: str) -> bool:
+        """Return whether the instance may restart because of `problem`. Repeat the call while the problem lasts."""
+        if self._writer is None:
+            return True
+        leadership, members = self._writer
+        now = time.monotonic()
+        self._requests = self._list_open()
+        if problem not in self._requests:
+            log.warning("%s, so the writer will restart once a replica has its commits", problem)
+            end = Replayed(epoch=leadership.epoch, lsn=leadership.durable)
+            self._requests[problem] = _Request(end=end, first_at=now)
+        request = self._requests[problem]
+        if now - request.last_at < ASK_S:
+            return False
+        request.last_at = now
+        with closing(Connections(members)) as connections:
+            replayed = await exchange_replayed(connections, Replayed())
+        if self.is_certain or replayed is None:
+            return False
+        return replayed == Replayed() or replayed >= request.end
+
+    async def await_discard(self, problem: str) -> None:
+        """Wait until the instance may restart because of a problem that cannot end in any other way."""
+        while not await self.may_discard(problem):
+            await sleep_on_grid(2 * ASK_S)
+
+    def _list_open(self) -> dict[str, _Request]:
+        since = time.monotonic() - SOLVED_S
+        return {problem: request for problem, request in self._requests.items() if request.last_at > since}
+
+
+async def keep_protected(cache: PageCache, epoch: Epoch) -> None:
+    """Extend the protection of a writer's pages to each new storage node and page image, until cancelled."""
+    while True:
+        await sleep_or_rest(PROTECT_S)
+        await cache.protect(epoch)

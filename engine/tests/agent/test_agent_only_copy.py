@@ -1,0 +1,232 @@
+"""While the log does not replay, the writer's files are the only copy of its commits. A tight volume keeps them."""
+
+import asyncio
+import json
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+import pytest
+from borealis_engine.contract import names
+from borealis_engine.contract.status import BacktrackRequest, BacktrackStage, ResyncRequest, Role
+from borealis_engine.instance.agent.only_copy import RESTART
+from borealis_engine.testing import StorageNodes
+from borealis_engine.testing.agents import DEADLINE_S, Agent, ask, read_clock
+from borealis_engine.testing.forked import ENV_CONSTANTS
+from borealis_engine.testing.spill import find_private_files
+from borealis_engine.testing.waiting import eventually
+from borealis_engine.volume.core.spill import choose_refusal_mark, choose_yield_mark
+
+from ..small_disk import mount_small_disk
+from .conftest import HURRIED
+from .sources import SPEC
+from .test_agent_full_volume import NOISE
+from .unreplayable import backtrack_alone, break_replay, run_unlogged
+
+pytestmark = [pytest.mark.postgres, pytest.mark.long]
+MIB = 1 << 20
+ROWS = 8 * 1024  # of one commit, which has 8 MiB
+CONSTANTS = {
+    **HURRIED,
+    "instance.agent.free_space.MEMORY_S": 2.0,
+    "instance.agent.only_copy.USUAL_S": 2.0,
+    "instance.images.cache.cache_keeper.REFUSED_S": 1.0,
+    "storage.server.spill.keeper.ABANDONED_S": 3.0,
+    "storage.server.spill.keeper.ORPHANED_S": 4.0,
+    "storage.server.spill.log_rate.MEMORY_S": 2.0,
+    "volume.client.spilling.renewal.RENEW_S": 0.5,
+}
+
+
+@dataclass
+class Pods:
+    nodes: StorageNodes
+    writer: Agent
+    maker: Agent
+    engine: str
+    commits: int = 0
+
+    @property
+    def numbers(self):
+        return range(len(self.nodes.config.members))
+
+    async def insert(self, count=ROWS):
+        first = self.commits * ROWS
+        rows = self.writer.dialect.series(first + 1, first + count)
+        await ask(self.writer, SPEC, f"insert into noise select i, {NOISE[self.engine]} from {rows}")
+        self.commits += 1
+
+    async def spill(self, mib=40):
+        while (await self.writer.status()).cache.spilled < mib * MIB:
+            await self.insert()
+
+    async def read(self):
+        return await ask(self.writer, SPEC, f"select count(*), {self.writer.dialect.checksum('md5(s)')} from noise")
+
+    async def leave_free(self, size):
+        for number in self.numbers:
+            await self.nodes.hold(number, (await self.nodes.status(number)).bytes_used + size)
+
+    async def strand(self):
+        await break_replay(self.writer)
+        await self.maker.until(lambda status: status.stranded)
+
+    async def request_resync(self):
+        end = (await self.writer.status()).durable_lsn
+        assert await self.writer.post(names.RESYNC, ResyncRequest(lsn=end).to_json()) == 202
+
+    async def resync_until_full(self):
+        await self.leave_free(choose_yield_mark(0, 0) + 4 * MIB)
+        await self.request_resync()
+        await self.writer.until(lambda status: status.resync.running and "no space" in status.resync.message)
+
+    async def finish_resync(self):
+        await self.leave_free(2048 * MIB)
+        end = (await self.writer.until(lambda status: status.role is Role.WRITER and not status.resync)).durable_lsn
+        await self.maker.until(lambda it: it.replay_lsn >= end and not it.replay_error and not it.differing)
+
+    async def lose_spilled_pages(self):
+        """Destroy the private blobs of a volume with one storage node."""
+        for file in find_private_files(self.nodes.data(0)).values():
+            file.unlink(missing_ok=True)
+
+
+@pytest.fixture
+async def pods(folder, engine, monkeypatch, request):
+    """A writer on a small disk and a materializer. The parameter is the number of storage nodes."""
+    monkeypatch.setenv(ENV_CONSTANTS, json.dumps(CONSTANTS))
+    count = getattr(request, "param", 1)
+    nodes = StorageNodes(folder, count=count, lease_s=10.0, slow=None).encrypt()
+    nodes.config = replace(nodes.config, development=count < 6)
+    made = Pods(nodes, Agent(nodes, folder, 0), Agent(nodes, folder, 1, program="materializer"), engine)
+    async with nodes:
+        with mount_small_disk(folder / "data-0", 192 * MIB):
+            try:
+                await made.writer.start()
+                await made.writer.lead(SPEC)
+                await made.maker.start()
+                binary = "bytea" if engine == "postgresql" else "varbinary(1024)"
+                await ask(made.writer, SPEC, f"create table noise (i int primary key, s {binary})")
+                await made.maker.ready(Role.MATERIALIZER)
+                yield made
+            finally:
+                await asyncio.gather(made.writer.kill(), made.maker.kill())
+
+
+@pytest.mark.parametrize("pods", [pytest.param(1, marks=pytest.mark.core), 6], indirect=True)
+async def test_a_resynchronization_that_does_not_fit_completes_on_a_larger_volume(pods):
+    await pods.strand()
+    await pods.spill(60)
+    expected = await pods.read()
+    await pods.resync_until_full()
+    await pods.finish_resync()
+    assert await pods.read() == expected
+
+
+@pytest.mark.engine("mysql")
+async def test_the_pages_stay_although_a_diverged_replica_has_replayed_past_them(pods):
+    await pods.spill(60)
+    await run_unlogged(pods.writer, "update app.noise set s = 'only the writer has this' where i = 1")
+    await run_unlogged(pods.writer, "create view app.unlogged as select 1")
+    await ask(pods.writer, SPEC, "create table starts_a_comparison (i int primary key)")
+    await pods.maker.until(lambda status: status.differing)
+    expected = await pods.read()
+    await pods.resync_until_full()
+    await pods.finish_resync()
+    assert await pods.read() == expected
+
+
+async def test_the_shutdown_waits_for_space_for_its_dirty_buffers(pods):
+    await pods.strand()
+    await pods.spill()
+    await pods.leave_free(choose_refusal_mark(0, 0))
+    with suppress(pods.writer.dialect.error):
+        while True:
+            await pods.insert()
+    await pods.resync_until_full()
+    await pods.finish_resync()
+    assert (await pods.read())[0][0] == pods.commits * ROWS
+
+
+@pytest.mark.engine("postgresql")
+async def test_the_pages_outlast_a_silent_agent_and_a_restart_of_the_storage_node(pods):
+    await pods.strand()
+    await pods.spill()
+    expected = await pods.read()
+    await pods.resync_until_full()
+    await eventually(lambda: "its files are kept" in pods.writer.log(), pods.writer.log, seconds=DEADLINE_S)
+    await asyncio.gather(pods.writer.kill(), pods.nodes.kill(0))
+    await pods.nodes.start(0, format_disk=False)
+    await pods.leave_free(choose_yield_mark(0, 0) - MIB)
+    await pods.nodes.shows(0, lambda status: status.orphaned_bytes >= 40 * MIB)
+    await pods.writer.start()
+    assert (await pods.writer.until(lambda _: True)).resync.running
+    await pods.finish_resync()
+    assert await pods.read() == expected
+
+
+@pytest.mark.parametrize("statement", ["insert", "update"])
+async def test_a_large_statement_fails_before_it_costs_a_healthy_writer_its_pages(pods, statement):
+    await pods.spill(100)
+    expected = await pods.read()
+    server = pods.writer.server_pid()
+    await pods.leave_free(choose_refusal_mark(0, 0) + 10 * MIB)
+    update = f"update noise set s = {NOISE[pods.engine]}"
+    with pytest.raises(pods.writer.dialect.error):
+        await (pods.insert(40 * ROWS) if statement == "insert" else ask(pods.writer, SPEC, update))
+    await pods.leave_free(2048 * MIB)
+    await pods.writer.until(lambda status: not status.cache.refusal and not status.full)
+    assert (await pods.read(), pods.writer.server_pid()) == (expected, server)
+
+
+@pytest.mark.engine("postgresql")
+async def test_a_writer_that_has_lost_pages_keeps_the_other_commits_readable(pods):
+    writer = pods.writer
+    await pods.strand()
+    await pods.spill()
+    spilled = find_private_files(pods.nodes.data(0)).values()
+    await ask(writer, SPEC, "create table t as select 1 as i")
+    await writer.until(lambda status: status.cache.spilled)
+    max(spilled, key=lambda file: file.exists() and file.stat().st_size).unlink()
+    with pytest.raises(writer.dialect.error):
+        await pods.read()
+    await writer.until(lambda status: "spilled pages are lost" in status.faults.get(RESTART, ""))
+    await pods.request_resync()
+    await writer.until(lambda status: "cannot begin: spilled pages are lost" in status.resync.message)
+    assert await ask(writer, SPEC, "select i from t") == [(1,)]
+
+
+@pytest.mark.engine("postgresql")
+async def test_a_loss_during_the_resynchronization_is_final_and_a_backtrack_recovers(pods):
+    writer = pods.writer
+    await pods.insert()
+    expected = await pods.read()
+    before = await read_clock(writer, SPEC)
+    await pods.strand()
+    await pods.spill()
+    await pods.request_resync()
+    await eventually(lambda: "its files are kept" in writer.log(), writer.log, seconds=DEADLINE_S, every=0.005)
+    await writer.kill()
+    await pods.lose_spilled_pages()
+    await writer.start()
+    assert "is lost" in (await writer.until(lambda status: status.resync.failed)).resync.message
+    await writer.post(names.BACKTRACK, BacktrackRequest(uid="back", name="back", point=before, epoch=0).to_json())
+    assert (await backtrack_alone(writer, "back", before)).stage is BacktrackStage.DONE
+    await writer.ready(Role.WRITER)
+    assert await pods.read() == expected
+
+
+async def test_more_log_to_replay_than_space_is_reported_and_a_larger_volume_recovers(pods):
+    writer = pods.writer
+    await pods.maker.kill()
+    await pods.spill(190)
+    expected = await pods.read()
+    await writer.kill()
+    await pods.leave_free(choose_refusal_mark(0, 0))
+    await writer.start()
+    await writer.until(lambda status: not status.ready and "cannot be spilled" in status.cache.refusal)
+    assert "deleted the" not in pods.nodes.log(0)
+    await pods.leave_free(2048 * MIB)
+    await writer.ready(Role.READER)
+    await writer.take_over()
+    assert await pods.read() == expected
+    await pods.nodes.shows(0, lambda status: not status.orphaned_bytes)  # log of a later epoch has released them
