@@ -15,7 +15,7 @@ AUTHORITIES: Final = "SSL_CERT_FILE"  # OpenSSL's variable for the file of trust
 
 @contextmanager
 def program_imports() -> Iterator[None]:
-    """Speed up the imports in the block. Use it before the program starts any threads."""
+    """Speed up the imports in the block. Use it before any thread that reads the environment starts."""
     with lasting_objects(), _without_public_authorities():
         yield
 

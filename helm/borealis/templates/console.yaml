@@ -45,9 +45,13 @@ spec:
             {{- end }}
           ports:
             - {name: http, containerPort: 7403}
+          startupProbe:
+            httpGet: {path: /healthz, port: http}
+            periodSeconds: 1
+            timeoutSeconds: 5
+            failureThreshold: 1800
           livenessProbe:
             httpGet: {path: /healthz, port: http}
-            initialDelaySeconds: 10
             timeoutSeconds: 5
           readinessProbe:
             httpGet: {path: /healthz, port: http}

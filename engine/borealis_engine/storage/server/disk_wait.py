@@ -10,6 +10,7 @@ from contextlib import AsyncExitStack
 from dataclasses import replace
 
 from borealis_engine.contract.status import StorageState, StorageStatus
+from borealis_engine.service.early_probes import EARLY_PROBES
 from borealis_engine.storage.disk.errors import disk_failed
 from borealis_engine.storage.disk.lock import DiskInUse, DiskLock
 from borealis_engine.storage.server.metrics import StorageMetrics
@@ -78,6 +79,7 @@ class DiskLockWait:
             metrics=metrics.registry,
         )
         async with AsyncExitStack() as stack:
+            stack.callback(EARLY_PROBES.start)  # for the time in which the node then opens its disk
             await stack.enter_async_context(serve_control(surface, changes, tls, host=self._settings.host))
             await stack.enter_async_context(serve_probes(surface, host=self._settings.host))
             while not stop.is_set():

@@ -32,6 +32,7 @@ from borealis_engine.contract.names import (
 from borealis_engine.contract.switchover import HOST_PATTERNS
 from borealis_engine.contract.volume import VolumeConfig, parse
 from borealis_engine.service.accept_limiter import HANDSHAKE_S, Drop
+from borealis_engine.service.early_probes import EARLY_PROBES
 from borealis_engine.service.grid import Nap
 from borealis_engine.service.http import listening
 from borealis_engine.service.rest import stir
@@ -195,6 +196,7 @@ async def serve_probes(surface: Surface, *, host: str, port: int = PROBE_PORT) -
         app.router.add_get(path, _json(read))
     for path, query in surface.queries.items():
         app.router.add_get(path, _query(query))
+    EARLY_PROBES.stop()
     async with listening(app, host, port, None, patience_s=PROBE_S, dropped=surface.dropped, probes=probes):
         yield
 
