@@ -23,12 +23,16 @@ deletions:
       cause: The node is lost, or unreachable for `spec.storage.replacementDelay`
       safeguard: Its successor has become a member of the volume. Only a copy is deleted
       source: [operator/plan/storage/membership.py:clear_up]
-    - action: The pages that an instance has spilled to the storage nodes
+    - action: The pages that a replica has spilled to the storage nodes
       cause: The instance releases them or ends, it has been unreachable for 15 minutes, or the WAL or a page image needs their space
       safeguard: They are derived from the WAL. An instance that still needs them restarts, and no commit is lost
       source:
         - engine/storage/disk/spill.py:_remove
         - engine/storage/disk/spill.py:remove_private_blobs
+    - action: The pages that the writer has spilled to the storage nodes
+      cause: The writer releases them, its data directory is gone, or a later writer has written WAL
+      safeguard: Neither a lack of space nor an unreachable writer deletes their last copy, because [replay may have stopped](../guides/recovery.md)
+      source: [engine/storage/disk/spill.py:_remove]
     - action: The oldest part of the [performance history](../guides/load.md)
       cause: It is older than 24 hours, or the history exceeds 32 MiB on a storage node
       safeguard: It has no rows of the database
