@@ -9,7 +9,7 @@ from borealis_engine.contract.consumers import Consumers
 from borealis_engine.contract.dangers import Danger
 from borealis_engine.contract.declared import DeclaredDatabase, DeclaredRole
 from borealis_engine.contract.encryption import KeyStatus, WrappedRing
-from borealis_engine.contract.failures import WriterFailure
+from borealis_engine.contract.failures import WriterFailure, WriterLoss
 from borealis_engine.contract.formats import JsonValue
 from borealis_engine.contract.progress import Progress
 from borealis_engine.contract.regions import GatewayStatus
@@ -119,9 +119,11 @@ class Turn(JsonValue):
     place: int = 0  # its zero-based position
     last_of_tier: int = 0  # the last position among the readers of equal rank
     places: int = 0  # the number of positions, over all instances
+    # Repeats the status's `former_epoch` once the writer endpoint no longer leads to the instance; else 0
+    endpoint_moved: int = 0
 
     def __post_init__(self) -> None:
-        numbers = (self.tier, self.place, self.last_of_tier, self.places)
+        numbers = (self.tier, self.place, self.last_of_tier, self.places, self.endpoint_moved)
         if not isinstance(self.allowed, bool) or not all(isinstance(each, int) and each >= 0 for each in numbers):
             raise ValueError("allowed must be true or false, and tier and places whole numbers from 0 on")
 
@@ -295,6 +297,8 @@ class InstanceStatus(JsonValue):
     promoted: PromotionTimes | None = None  # of a writer
     # None: it has not failed as the writer since the cluster last had a stable writer
     failure: WriterFailure | None = None
+    losses: tuple[WriterLoss, ...] = ()  # its recent unplanned ends as the writer, oldest first
+    former_epoch: int = 0  # in which it was the writer, while it refuses clients until the writer endpoint has moved
     suspended: bool = False  # this writer leaves out its optional tasks, because it has failed before
     departing: bool = False  # this writer is about to stop, so a proxy must not start transactions on it
     holds_clients: bool = False  # it has been asked to resign, and accepts new connections for its successor

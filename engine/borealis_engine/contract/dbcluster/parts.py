@@ -58,6 +58,17 @@ class FailoverState:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class LossEntry:
+    """An unplanned end of a writer."""
+
+    pod: str = ""
+    epoch: int = 0
+    time: str = ""
+    reason: str = ""
+    message: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class EndpointEntry:
     """The host name of an instance."""
 

@@ -42,6 +42,7 @@ class DBClusterStatus:
     lagging_readers: tuple[parts.LaggingReader, ...] = ()
     capacity: float | None = None  # None unless the cluster is serverless
     last_failover: parts.FailoverState = field(default_factory=parts.FailoverState)
+    writer_losses: tuple[parts.LossEntry, ...] = ()
     replication_slots: tuple[parts.SlotEntry, ...] = ()
 
     endpoint: str = ""
