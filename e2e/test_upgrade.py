@@ -22,7 +22,10 @@ pytestmark = pytest.mark.core
 
 LONGEST_GAP_S = 3.0
 FAILOVER_S = 15.0  # for the one change of the writer, which on two cores depends on kube-proxy's share of them
-DEFINITIONS, PODS = "-f crds/", "maintenance apply"  # words by which the manual's blocks are found
+# Words by which the manual's blocks are found
+DEFINITIONS = "-f crds/"
+COMPATIBILITY = "compatibleWith"
+PODS = "maintenance apply"
 
 
 @pytest.fixture
@@ -40,6 +43,7 @@ def test_from_the_last_release(
     with Ledger(client=client, url=old.url(), name="last-release") as ledger:
         start = time.monotonic()
         _follow_manual(user, DEFINITIONS)
+        _follow_manual(user, COMPATIBILITY)
         release.install(published)
         old.wait_for_condition("PodsCompatible", "True", "EarlierRelease", timeout=90)
         old.wait_for_condition("InstancesUpToDate", "True", timeout=30)

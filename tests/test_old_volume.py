@@ -1,4 +1,4 @@
-"""A volume with the long history that release 0.3.0 has written is cut down once all pods are upgraded."""
+"""The long history that release 0.3.0 has written is cut after an upgrade, and one that 0.4.0 has cut opens whole."""
 
 import pytest
 from borealis_engine.contract.status import Role
@@ -8,7 +8,7 @@ from borealis_engine.testing.agents import Agent, ask
 from borealis_engine.testing.clones import RestoredNodes, revise
 from borealis_engine.volume.core.history_cut import SPARED
 
-from tests.releases import V0_3
+from tests.releases import V0_3, V0_4
 from tests.test_releases import SPEC, backing_up, folder, insert, make_store, old, read_rows
 
 __all__ = ["folder", "old"]
@@ -22,8 +22,15 @@ async def promote(agent):
     await agent.ready(Role.WRITER)
 
 
+async def read_restored(nodes, backup):
+    restored = RestoredNodes(nodes.directory / "restored", backup, "latest").encrypt(source=nodes)
+    async with restored, started(Agent(restored, restored.directory, 0)) as agent:
+        await agent.lead(SPEC)
+        return await read_rows(agent)
+
+
 @pytest.mark.parametrize("release", [V0_3])
-async def test_50_000_epochs_of_the_last_release_are_cut_out_of_volume_and_backup(folder, old):
+async def test_50_000_epochs_of_0_3_0_are_cut_out_of_volume_and_backup(folder, old):
     def measure_stored_history():
         return max(folder.glob("store/*/*/history/*")).stat().st_size
 
@@ -56,7 +63,34 @@ async def test_50_000_epochs_of_the_last_release_are_cut_out_of_volume_and_backu
                 await insert(writer, 3)
         assert len(await read_history(nodes)) == 1 + SPARED.epochs
         assert measure_stored_history() < 10_000
-    restored = RestoredNodes(folder / "restored", backup, "latest").encrypt(source=nodes)
-    async with restored, started(Agent(restored, restored.directory, 0)) as agent:
-        await agent.lead(SPEC)
-        assert await read_rows(agent) == [1, 2, 3]
+    assert await read_restored(nodes, backup) == [1, 2, 3]
+
+
+@pytest.mark.parametrize("release", [V0_4])
+async def test_a_history_that_0_4_0_has_cut_opens_in_volume_and_backup(folder, old):
+    nodes = make_nodes(folder, count=1, level=Level.SAFEGUARDS)
+    backup = make_store(folder / "store")
+    writer = Agent(nodes, folder, 0)
+    maker = Agent(nodes, folder, 1, program="materializer")
+    old.update([nodes.known(0).name, writer.name, maker.name])
+    async with nodes:
+        await create_aged(nodes, SPEC, epochs=100, listed=100)
+        assert not any(entry.gap_from for entry in await read_history(nodes))
+        async with started(writer):
+            await promote(writer)
+            async with backing_up(maker, backup):
+                await ask(writer, SPEC, "create table t as select 1 i")
+            assert (await writer.status()).protocol == (await nodes.status(0)).protocol == Level.SAFEGUARDS
+        cut = await read_history(nodes)
+        assert cut[0].gap_from
+        assert b"gap_from" in max(folder.glob("store/*/*/history/*")).read_bytes()
+
+        old.clear()
+        await nodes.stop(0)
+        await nodes.start(0, format_disk=False)
+        assert await read_history(nodes) == cut
+        assert await read_restored(nodes, backup) == [1]
+        async with started(writer):
+            await promote(writer)
+            await insert(writer, 2)
+            assert await read_rows(writer) == [1, 2]

@@ -321,6 +321,11 @@ def test_this_operator_serves_the_pods_of_the_last_release(local: InstalledClust
     local.borealis("database", "create", "quickstart", "orders")
     owner = declare("web", "--owner", "orders")
     sessions.ask(owner, "create table sales as select 1 id")
+    local.patch({"storage": {"compatibleWith": EARLIER_RELEASES[-1].name}})
+    status = local.status()
+    local.kill_server(status["writer"])  # as the upgrade guide says, the field does not prevent a failover
+    local.until(lambda: local.status()["epoch"] > status["epoch"] and local.healthy(), "there was no failover")
+    assert "chosenBy" not in local.status()["lastFailover"]
     pods = list_database_pods(local)
     first = local.status()["writer"]
 

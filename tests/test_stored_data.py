@@ -24,7 +24,7 @@ from borealis_local.soak.startup import ENCRYPTED
 from borealis_local.statuses import StatusReader
 from borealis_manage.operations.clusters import cluster_path, object_path, render_object
 
-from tests.releases import ROOT, V0_2, V0_3, extract, install_whole, runs_release
+from tests.releases import ROOT, V0_2, V0_3, V0_4, extract, install_whole, runs_release
 
 pytestmark = [pytest.mark.cluster, pytest.mark.slow, pytest.mark.long]
 ENGINES = [pytest.param("postgresql", marks=pytest.mark.postgres), pytest.param("mysql", marks=pytest.mark.mysql)]
@@ -87,7 +87,7 @@ def store_data(both: GlobalDatabase, engine: str) -> list[str]:
 
 
 @pytest.mark.parametrize("engine", ENGINES)
-@pytest.mark.parametrize("release", [V0_2, V0_3])
+@pytest.mark.parametrize("release", [V0_2, V0_3, V0_4])
 def test_regions_backup_snapshot_and_audit_log_open_whole(release: str, engine: str, request, monkeypatch) -> None:
     if engine == "mysql":
         monkeypatch.setenv("MYSQL_BIN", str(Path(request.getfixturevalue("mysql_binaries").path("mysqld")).parent))

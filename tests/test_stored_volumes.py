@@ -1,9 +1,11 @@
-"""Each kind of volume opens whole after an upgrade from the last release, and after a rollback to it.
+"""Each kind of volume opens whole after an upgrade from an earlier release, and after a rollback to the last one.
 
 One release's own programs write the data, and the other's open it: a development volume, one that a major upgrade has
 converted, and one that was adopted from restored disks. They hold logical slots, and declared databases and roles.
+A fourth has the formats that 0.4.0 has introduced.
 """
 
+import json
 import os
 import sys
 import time
@@ -13,9 +15,11 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-from borealis_engine.contract.names import ENV_PG_BIN
+from borealis_engine.contract.names import ENV_HASTY_IMAGES, ENV_PG_BIN
 from borealis_engine.engines.postgres.testing import place
+from borealis_engine.testing.dialect import DIALECTS
 from borealis_engine.testing.programs import find_programs
+from borealis_engine.volume.proto.manifest import Manifest, parse_manifest
 from borealis_local.local_cluster import LocalCluster
 from borealis_local.sessions import DRIVER_ERRORS, ask
 from borealis_local.soak.startup import read_volume, start_cluster
@@ -23,11 +27,13 @@ from borealis_local.state import State
 from borealis_local.statuses import StatusReader
 from borealis_manage.operations.clusters import cluster_path, object_path
 
-from tests.releases import LAST, ROOT, extract, install_whole, runs_release
+from tests.releases import LAST, ROOT, V0_3, V0_4, extract, install_whole, runs_release
 from tests.restored_disks import KINDS, collection, copy_disk, restore
+from tools.reference.formats import EARLIER_RELEASES
 
 pytestmark = [pytest.mark.cluster, pytest.mark.slow, pytest.mark.long, pytest.mark.postgres]
 NAME = "shop"
+ROLLBACK = "rollback"
 SMALL = {"readers": 0, "databaseName": "app", "backtrackWindow": 1, "storage": {"size": "2Gi"}}
 LOGICAL = {"parameters": {"wal_level": "logical"}}
 NOTES = "select note from notes order by 1"
@@ -63,7 +69,7 @@ class Handover:
         self._choose(self.first)
         spec = {**SMALL, "backup": {"url": store.as_uri()}, **spec}
         if not self.is_upgrade:
-            spec["storage"] = {**spec["storage"], "compatibleWith": "0.3.0"}
+            spec["storage"] = {**spec["storage"], "compatibleWith": EARLIER_RELEASES[-1].name}
         start_cluster(self.local, spec, encrypted=encrypted)
 
     def change_release(self) -> None:
@@ -72,7 +78,9 @@ class Handover:
         epoch = local.status()["epoch"]
         local.borealis("local", "down")
         self._choose(self.second)
-        local.borealis("local", "up", "--empty")
+        local.borealis("local", "up", "--empty", "--no-wait")
+        if not self.is_upgrade:
+            local.patch({"storage": {"compatibleWith": None}})  # as the upgrade guide says
         await_writer(local, after=epoch)
         assert self._runs(self.second)
 
@@ -83,17 +91,26 @@ class Handover:
         return runs_release(int(State(root=self.local.state).lock.read_text()), tree)
 
 
-@pytest.fixture(params=["upgrade", "rollback"])
+@pytest.fixture(params=[V0_3, V0_4, ROLLBACK])
 def handover(request, binaries, monkeypatch) -> Iterator[Handover]:
-    last = extract(LAST)
-    first, second = (last, ROOT) if request.param == "upgrade" else (ROOT, last)
+    """Yield an upgrade from the release in the parameter, or a rollback to the last one."""
+    is_rollback = request.param == ROLLBACK
+    earlier = extract(LAST if is_rollback else request.param)
+    first, second = (ROOT, earlier) if is_rollback else (earlier, ROOT)
     with place() as scratch:
-        pythons = {ROOT: sys.executable, last: str(install_whole(last, scratch / "python"))}
+        pythons = {ROOT: sys.executable, earlier: str(install_whole(earlier, scratch / "python"))}
         local = LocalCluster(state=scratch / "state", scratch=scratch, name=NAME)
         try:
             yield Handover(local, first, second, monkeypatch, pythons)
         finally:
             local.borealis("local", "down", "--purge")
+
+
+@pytest.fixture(params=["postgresql", pytest.param("mysql", marks=pytest.mark.mysql)])
+def engine(request, monkeypatch) -> str:
+    if request.param == "mysql":
+        monkeypatch.setenv("MYSQL_BIN", str(Path(request.getfixturevalue("mysql_binaries").path("mysqld")).parent))
+    return request.param
 
 
 def await_writer(local: LocalCluster, *, after: int) -> None:
@@ -173,22 +190,75 @@ def require_same_roles(handover: Handover, uris: dict[str, str], before: dict[st
         return [each["status"] for each in found if each["status"]["conditions"][0]["status"] != "True"]
 
     local.until(lambda: not list_unready(), "a declaration is not ready")
-    after = describe_sessions(uris)
     assert [len(before[role]) - 1 for role in GRANTS] == [6, 6, 2, 1]
-    assert {role: each[1:] for role, each in after.items()} == {role: each[1:] for role, each in before.items()}
-    if handover.is_upgrade:
-        assert after == before
+    assert describe_sessions(uris) == before
     ask(uris["jobs"], "create table later as select 1 as id")
     assert ask(uris["analyst"], "select id from later") == [(1,)]
     assert ask(local.borealis("role", "uri", NAME, "newcomer"), "select count(*) from sales") == [(6,)]
 
 
-@pytest.mark.parametrize("engine", ["postgresql", pytest.param("mysql", marks=pytest.mark.mysql)])
-def test_a_development_volume_with_declared_roles(handover: Handover, engine: str, request, monkeypatch) -> None:
+def read_manifest(local: LocalCluster, image: str) -> Manifest:
+    """Return the manifest of a page image from the disk of a development volume."""
+    [volume] = local.client().items("/api/v1/persistentvolumes")
+    [blob] = Path(volume["spec"]["hostPath"]["path"]).glob(f"**/blobs/*/{image}.*")
+    return parse_manifest(blob.read_bytes())
+
+
+def take_snapshot_without_log(local: LocalCluster, engine: str, name: str) -> str:
+    """Take a Snapshot, and write until the volume has dropped its log. Return the Snapshot's own page image."""
+    statuses = StatusReader.of(local.client(), NAME)
+    local.borealis("snapshot", "create", NAME, name)
+    end = max(each.durable_lsn for each in statuses.instances())
+
+    def is_dropped() -> bool:
+        local.ask(DIALECTS[engine].write_filler)  # only more log makes an image due
+        return any(node.log_start > end for node in statuses.storage())
+
+    local.until(is_dropped, "the volume keeps the Snapshot's log", seconds=240, every=5)
+    return local.client().request("GET", object_path("snapshots", "default", name))["status"]["image"]
+
+
+def read_load(local: LocalCluster) -> tuple[set[str], set[int]]:
+    """Return the statements and the writers' epochs in the history of the load."""
+    shown = json.loads(local.borealis("top", NAME, "--since=3h", "-o", "json"))
+    return {each["name"] for each in shown["statements"]}, {each["epoch"] for each in shown["writerChanges"]}
+
+
+@pytest.mark.parametrize("handover", [V0_4, ROLLBACK], indirect=True)
+def test_images_of_format_2_and_the_history_of_the_load(handover: Handover, engine: str, monkeypatch) -> None:
+    local = handover.local
+    sleep = {"postgresql": "select pg_sleep(...)", "mysql": "select sleep(...)"}[engine]
+    monkeypatch.setenv(ENV_HASTY_IMAGES, "true")
+    storage = {"size": "4Gi", "profile": "development", "replayTarget": "1s"}
+    handover.start({"engine": engine, "storage": storage, "backtrackWindow": 0})
+    local.ask(sleep.replace("...", "4"))
+    note(local, "1 first")
+    own = take_snapshot_without_log(local, engine, "early")
+    note(local, "2 second")
+    [node] = StatusReader.of(local.client(), NAME).storage()
+    newest = max(node.images, key=lambda image: image.end_lsn).name
+    manifests = [read_manifest(local, image) for image in (own, newest)]
+    assert [(each.format, bool(each.log)) for each in manifests] == [(2, True), (2, False)]
+    epoch = local.status()["epoch"]
+
+    handover.change_release()
+
+    statements, epochs = read_load(local)
+    assert sleep in statements
+    assert epoch in epochs
+    note(local, "3 later")
+    take_snapshot_without_log(local, engine, "late")  # this release has then built on the other one's images
+    replace_writer(local)
+    notes = ["1 first", "2 second", "3 later"]
+    assert local.ask(NOTES) == notes
+    assert "all good" in local.borealis("backup", "verify", NAME)
+    assert read_copy(local, "backup", "restore", NAME, "copy") == notes
+    assert read_copy(local, "clone", NAME, "copy", "--snapshot", "early") == ["1 first"]
+
+
+def test_a_development_volume_with_declared_roles(handover: Handover, engine: str) -> None:
     local = handover.local
     has_slot = engine == "postgresql"
-    if engine == "mysql":
-        monkeypatch.setenv("MYSQL_BIN", str(Path(request.getfixturevalue("mysql_binaries").path("mysqld")).parent))
     storage = {"size": "2Gi", "profile": "development"}
     handover.start({"engine": engine, "storage": storage, **(LOGICAL if has_slot else {})}, encrypted=False)
     note(local, "1 first")
