@@ -179,6 +179,7 @@ soak: setup $(if $(findstring mysql,$(ENGINE)),mysql,postgresql)  ## an encrypte
 
 bench: setup postgresql  ## against stock PostgreSQL and MySQL; writes docs/reference/performance.md (4 hours; LONG=1; QUICK=1; PARTS=mysql; MINUTES=150 is a limit)
 	$(if $(filter upgrade postgresql,$(or $(PARTS),upgrade)),tools/prepare postgresql-18)
+	$(if $(filter failover postgresql,$(or $(PARTS),failover)),tools/prepare pgbouncer)
 	$(if $(filter mysql%,$(or $(PARTS),mysql)),tools/prepare mysql && tools/prepare sysbench)
 	$(SHIPPED) $(BIN)/python -m benchmarks $(if $(QUICK),--quick --output benchmarks/results/quick.json) $(if $(DIR),--directory $(DIR)) \
 		$(if $(LONG),--long) $(if $(TURN),--seconds $(TURN)) $(if $(ROUNDS),--rounds $(ROUNDS)) \

@@ -114,6 +114,10 @@ SENTENCES: Final[Mapping[str, Mapping[str, str]]] = {  # by block: figures that 
 TIMES: Final = {  # the keys of the median and of the slowest
     "failover: the writer's PostgreSQL is killed": ("failover.sigkill.median_s", "failover.sigkill.max_s"),
     "switchover": ("failover.switchover.median_s", "failover.switchover.max_s"),
+    "failover, by a list of hosts": ("failover.hosts.sigkill.median_s", "failover.hosts.sigkill.max_s"),
+    "switchover, by a list of hosts": ("failover.hosts.switchover.median_s", "failover.hosts.switchover.max_s"),
+    "failover, through the proxy": ("failover.proxy.sigkill.median_s", "failover.proxy.sigkill.max_s"),
+    "switchover, through the proxy": ("failover.proxy.switchover.median_s", "failover.proxy.switchover.max_s"),
     "failover of MySQL": ("mysql.failover.sigkill.median_s", "mysql.failover.sigkill.max_s"),
     "switchover of MySQL": ("mysql.failover.switchover.median_s", "mysql.failover.switchover.max_s"),
     "first commit on a paused cluster": ("resume.first_query_s", "resume.max_s"),

@@ -47,7 +47,7 @@ _PLAN: Final[Sequence[Entry]] = (
     _alone("busy", starting.measure_busy, 300),
     _alone("tables", starting.measure_tables, 240),
     (("cold", "reads", "lag"), reading.measure, 900),
-    _alone("failover", failover.measure_postgresql, 60),
+    _alone("failover", failover.measure_postgresql, 240),
     _alone("idle", idle.measure, 450),
     _alone("collection", collection.measure, 240),
     _alone("console", console.measure, 150),

@@ -1,9 +1,8 @@
-"""Failovers and switchovers under load: the time without an acknowledged commit, as clients of the endpoint see it."""
+"""Failovers and switchovers under load: the time without an acknowledged commit, as clients see it."""
 
 import asyncio
 import statistics
 import time
-from collections.abc import Callable
 from itertools import pairwise
 from pathlib import Path
 from typing import Any, Final
@@ -26,51 +25,60 @@ LIMIT_S: Final = 90.0
 
 
 def measure_postgresql(run: Run) -> Results:
-    """Return the figures of a cluster of PostgreSQL."""
-    return _measure(run, Cluster, "failover")
+    """Return the figures of PostgreSQL, for clients of the writer endpoint, of a list of hosts, and of the proxy."""
+
+    def has_proxy() -> bool:
+        return any((each["type"], each["status"]) == ("ProxyReady", "True") for each in cluster.status()["conditions"])
+
+    with Cluster.local_mode(run.scratch / "failover") as cluster:
+        have_readers(cluster.create({}), READERS)
+        results = _end_writers(run, cluster, "failover", cluster.uri())
+        results |= _end_writers(run, cluster, "failover.hosts", cluster.borealis("uri", cluster.name, "--multi-host"))
+        cluster.patch({"proxy": {"enabled": True}})
+        cluster.until(has_proxy, "the proxy is not ready")
+        return results | _end_writers(run, cluster, "failover.proxy", cluster.borealis("uri", cluster.name, "--proxy"))
 
 
 def measure_mysql(run: Run) -> Results:
-    """Return the figures of a cluster of MySQL."""
-    return _measure(run, MysqlCluster, "mysql.failover")
+    """Return the figures of MySQL, for clients of the writer endpoint."""
+    with MysqlCluster.local_mode(run.scratch / "mysql.failover") as cluster:
+        have_readers(cluster.create({}), READERS)
+        return _end_writers(run, cluster, "mysql.failover", cluster.uri())
 
 
-def _measure(run: Run, kind: type[MeasuredCluster[Any]], key: str) -> Results:
+def _end_writers(run: Run, cluster: MeasuredCluster[Any], key: str, uri: str) -> Results:
+    """Switch over and kill a writer in each round, and look for all acknowledged commits at the end."""
+
     def switch_over() -> None:
         cluster.patch({"failover": (request := {"epoch": cluster.status()["epoch"]})})
         await_failover(cluster.client(), cluster.name, request, lambda _: None, LIMIT_S)
 
-    with kind.local_mode(run.scratch / key) as cluster:
-        have_readers(cluster.create({}), READERS)
-        return {
-            **_end_writers(run, cluster, f"{key}.switchover", switch_over),
-            **_end_writers(run, cluster, f"{key}.sigkill", lambda: cluster.kill_server(cluster.writer)),
-        }
-
-
-def _end_writers(run: Run, cluster: MeasuredCluster[Any], key: str, end_writer: Callable[[], None]) -> Results:
-    """End a writer in each round, and look for all acknowledged commits at the end."""
-    book = cluster.scratch / f"{key}.jsonl"
-    moments = list[float]()
+    events = {"switchover": switch_over, "sigkill": lambda: cluster.kill_server(cluster.writer)}
+    seconds = {event: list[float]() for event in events}
     scratch = cluster.scratch
-    load = cluster.start_ledger(book)
+    book = scratch / f"{key}.jsonl"
+    load = cluster.start_ledger(book, uri=uri)
     try:
         _await_commit(book, 0.0, scratch)
-        for _ in range(run.size.rounds):
+        for event in [*events] * run.size.rounds:
             offset = book.stat().st_size
             time.sleep(SETTLE_S)
-            moments.append(time.time())
-            end_writer()
+            began = time.time()
+            events[event]()
             _await_commit(book, time.time() + 0.2, scratch)  # on a busy machine the kill itself takes longer
             cluster.until(lambda: cluster.healthy(READERS), "the cluster does not recover")
-            run.say(f"{key}: {gaps(book, moments[-1:], offset)[0]:.2f} s without a commit")
+            seconds[event] += gaps(book, [began], offset)
+            run.say(f"{key}.{event}: {seconds[event][-1]:.2f} s without a commit")
     finally:
         load.stop()
     name, entries = read_book(book)
-    seconds = gaps(book, moments)
     lost = len(audit(entries, asyncio.run(read_ids(cluster.uri(), name, patience=LIMIT_S))).lost)
-    figures = {"median_s": round(statistics.median(seconds), 2), "max_s": round(max(seconds), 2), "lost": lost}
-    return {f"{key}.{what}": figure for what, figure in figures.items()}
+    ratios = [planned / killed for planned, killed in zip(*seconds.values(), strict=True)]
+    results: Results = {f"{key}.lost": lost, f"{key}.switchover_over_sigkill": round(statistics.median(ratios), 2)}
+    for event, times in seconds.items():
+        results[f"{key}.{event}.median_s"] = round(statistics.median(times), 2)
+        results[f"{key}.{event}.max_s"] = round(max(times), 2)
+    return results
 
 
 def gaps(book: Path, moments: list[float], offset: int = 0) -> list[float]:
