@@ -3,6 +3,7 @@
 import asyncio
 import statistics
 import time
+from collections.abc import Callable
 from itertools import pairwise
 from pathlib import Path
 from typing import Any, Final
@@ -46,14 +47,17 @@ def measure_mysql(run: Run) -> Results:
         return _end_writers(run, cluster, "mysql.failover", cluster.uri())
 
 
-def _end_writers(run: Run, cluster: MeasuredCluster[Any], key: str, uri: str) -> Results:
+def _end_writers(run: Run, cluster: MeasuredCluster[Any], key: str, uri: str) -> dict[str, float]:
     """Switch over and kill a writer in each round, and look for all acknowledged commits at the end."""
 
     def switch_over() -> None:
         cluster.patch({"failover": (request := {"epoch": cluster.status()["epoch"]})})
         await_failover(cluster.client(), cluster.name, request, lambda _: None, LIMIT_S)
 
-    events = {"switchover": switch_over, "sigkill": lambda: cluster.kill_server(cluster.writer)}
+    events: dict[str, Callable[[], None]] = {
+        "switchover": switch_over,
+        "sigkill": lambda: cluster.kill_server(cluster.writer),
+    }
     seconds = {event: list[float]() for event in events}
     scratch = cluster.scratch
     book = scratch / f"{key}.jsonl"
@@ -74,7 +78,10 @@ def _end_writers(run: Run, cluster: MeasuredCluster[Any], key: str, uri: str) ->
     name, entries = read_book(book)
     lost = len(audit(entries, asyncio.run(read_ids(cluster.uri(), name, patience=LIMIT_S))).lost)
     ratios = [planned / killed for planned, killed in zip(*seconds.values(), strict=True)]
-    results: Results = {f"{key}.lost": lost, f"{key}.switchover_over_sigkill": round(statistics.median(ratios), 2)}
+    results: dict[str, float] = {
+        f"{key}.lost": lost,
+        f"{key}.switchover_over_sigkill": round(statistics.median(ratios), 2),
+    }
     for event, times in seconds.items():
         results[f"{key}.{event}.median_s"] = round(statistics.median(times), 2)
         results[f"{key}.{event}.max_s"] = round(max(times), 2)

@@ -1,4 +1,4 @@
-"""The operator's request to the old writer in a switchover (decision 151)."""
+"""The operator's requests to the old writer in a switchover (decision 151)."""
 
 from dataclasses import dataclass
 from ipaddress import ip_address
@@ -7,6 +7,8 @@ from typing import Final
 from borealis_engine.contract.formats import JsonValue
 
 HOST_PATTERNS: Final = "/host-patterns"  # GET -> {"patterns": [...]}: the hosts of the writer's accounts
+PREPARE: Final = "/prepare-switchover"  # POST {} -> 200 PreparationResult; the writer goes on serving
+PREPARATION_S: Final = 3.5  # time limit for that answer
 RESIGNATION_S: Final = 5.0  # time limit for a writer with a successor to terminate its sessions and stop
 
 
@@ -17,6 +19,13 @@ def require_address(name: str, value: str) -> None:
             ip_address(str(value))
     except ValueError:
         raise ValueError(f"{name} must be the IP address of an instance") from None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PreparationResult(JsonValue):
+    """The writer's answer to PREPARE."""
+
+    prepared: bool = False  # it is done, and has found no long transaction that could postpone the switchover
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -39,7 +39,7 @@ from borealis_engine.contract.status import (
     StorageStatus,
     Turn,
 )
-from borealis_engine.contract.switchover import ResignationRequest
+from borealis_engine.contract.switchover import PREPARATION_S, PREPARE, PreparationResult, ResignationRequest
 from borealis_engine.contract.topology import Topology
 from borealis_engine.contract.upgrade import CutoverRequest, DepartureRequest
 from borealis_engine.contract.volume import VolumeConfig
@@ -131,9 +131,11 @@ class AgentLinks:
 
     async def read_status(self, uid: str) -> InstanceStatus | StorageStatus:
         """Ask a pod for its status now."""
+        if (link := self._find(uid)) is None:
+            raise AgentDown(f"{STATUS}: no link to pod {uid}")
         try:
             answer = await self._command("GET", uid, STATUS, "", COMMAND_S)
-            status = parse_status(answer, self._find_pod(uid))
+            status = parse_status(answer, link.pod)
         except ValueError as error:
             raise AgentRefused(f"{STATUS} of pod {uid} is not a status: {error}") from error
         if isinstance(status, ProxyStatus):
@@ -171,6 +173,14 @@ class AgentLinks:
     async def set_turn(self, uid: str, turn: Turn) -> None:
         """Tell an instance whether and when it may start a failover election without the operator."""
         await self._command("PUT", uid, TURN, turn.to_json(), COMMAND_S)
+
+    async def prepare_switchover(self, uid: str) -> bool:
+        """Have the writer prepare a switchover, and return `PreparationResult.prepared`."""
+        answer = await self._command("POST", uid, PREPARE, "{}", PREPARATION_S + 0.5)
+        try:
+            return PreparationResult.from_json(answer).prepared
+        except (ValueError, TypeError) as error:
+            raise AgentRefused(f"{PREPARE} of pod {uid} is malformed: {error}") from error
 
     async def resign(self, uid: str, successor: str) -> None:
         """Ask the writer to stop its server and give up its epoch. Its clients go to the address `successor`."""
@@ -242,12 +252,6 @@ class AgentLinks:
         for key in list(self._clusters):
             await self.forget(key)
         await self._clock.stop()
-
-    def _find_pod(self, uid: str) -> PodAddress:
-        link = self._find(uid)
-        if link is None:
-            raise AgentDown(f"{STATUS}: no link to pod {uid}")
-        return link.pod
 
     def _find(self, uid: str) -> Link | None:
         return next((c.links[uid] for c in self._clusters.values() if uid in c.links), None)

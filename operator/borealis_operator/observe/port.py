@@ -113,6 +113,10 @@ class Agents(Protocol):
         """
         ...
 
+    async def prepare_switchover(self, uid: str) -> bool:
+        """Have the writer prepare a switchover, and return `PreparationResult.prepared`."""
+        ...
+
     async def resign(self, uid: str, successor: str) -> None:
         """Ask the writer to stop its server and give up its epoch. Its clients go to the address `successor`."""
         ...

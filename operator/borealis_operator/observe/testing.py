@@ -169,18 +169,18 @@ class FakeWorld:
 
     async def read_status(self, uid: str) -> InstanceStatus | StorageStatus:
         """Ask a pod for its status now."""
-        return self._require_reachable(uid)
+        return _require_reachable(self, uid)
 
     async def read_volume(self, uid: str) -> VolumeConfig:
         """Ask a storage node for the volume configuration that it holds."""
-        self._require_reachable(uid)
+        _require_reachable(self, uid)
         if uid not in self.configs:
             raise AgentDown(uid)
         return self.configs[uid]
 
     async def push_volume(self, uid: str, config: VolumeConfig) -> None:
         """Send the volume configuration to a pod."""
-        status = self._require_reachable(uid)
+        status = _require_reachable(self, uid)
         if self.configs.get(uid, config).rebuilds != config.rebuilds:
             return
         self.configs[uid] = max(config, self.configs.get(uid, config), key=lambda c: c.version)
@@ -193,7 +193,7 @@ class FakeWorld:
 
     async def set_claim(self, uid: str, claim: Claim) -> None:
         """Tell a storage node or an instance how many bytes it may use."""
-        status = self._require_reachable(uid)
+        status = _require_reachable(self, uid)
         if isinstance(status, InstanceStatus) and status.cache:
             self.statuses[uid] = replace(status, cache=replace(status.cache, claim=claim.size))
         else:
@@ -207,7 +207,7 @@ class FakeWorld:
         In a switchover, `succeeds` is the old writer's epoch, and the instance waits for that writer to resign.
         `predecessor`, the old writer's address, is ignored.
         """
-        status = self._require_reachable(uid)
+        status = _require_reachable(self, uid)
         assert isinstance(status, InstanceStatus)
         self.asked.append(status.name)
         if uid in self.configs and self.configs[uid].is_secondary:
@@ -218,15 +218,20 @@ class FakeWorld:
             self.epoch += 1
         self.statuses[uid] = replace(status, role=Role.PROMOTING, ready=False, epoch=0 if succeeds else self.epoch)
 
+    async def prepare_switchover(self, uid: str) -> bool:
+        """Return whether the writer finds no long transaction."""
+        _require_reachable(self, uid)
+        return not self.proxies.open
+
     async def resign(self, uid: str, successor: str) -> None:
         """Make the writer resign, so that it attaches again as a reader."""
-        status = self._require_reachable(uid)
+        status = _require_reachable(self, uid)
         assert isinstance(status, InstanceStatus)
         self.statuses[uid] = replace(status, role=Role.ATTACHING, ready=False, database="", access="")
 
     async def backtrack(self, uid: str, request: BacktrackRequest) -> None:
         """Ask the writer for a backtrack. The result appears in its status."""
-        status = self._require_reachable(uid)
+        status = _require_reachable(self, uid)
         assert isinstance(status, InstanceStatus)
         self.backtracks.append(request)
         begun = BacktrackStatus(uid=request.uid, stage=BacktrackStage.RESTORING, message="replaying")
@@ -234,7 +239,7 @@ class FakeWorld:
 
     async def resync(self, uid: str, request: ResyncRequest) -> None:
         """Ask the writer to resynchronize the replicas. The result appears in its status."""
-        status = self._require_reachable(uid)
+        status = _require_reachable(self, uid)
         assert isinstance(status, InstanceStatus)
         self.statuses[uid] = replace(status, resync=ResyncStatus(running=False, message="it is about to begin"))
 
@@ -243,13 +248,13 @@ class FakeWorld:
 
         The result appears in that pod's status.
         """
-        status = self._require_reachable(uid)
+        status = _require_reachable(self, uid)
         assert isinstance(status, InstanceStatus)
         self.statuses[uid] = self.upgrades.take_request(status, request)
 
     async def finish_backup(self, uid: str) -> None:
         """Mark the materializer's backup as finishing. The test decides when it completes."""
-        status = self._require_reachable(uid)
+        status = _require_reachable(self, uid)
         assert isinstance(status, InstanceStatus)
         assert status.backup
         self.statuses[uid] = replace(status, backup=replace(status.backup, finishing=True))
@@ -259,7 +264,7 @@ class FakeWorld:
 
         The writer raises AgentRefused if the test has put an error message in `self.no_access`.
         """
-        status = self._require_reachable(uid)
+        status = _require_reachable(self, uid)
         assert isinstance(status, InstanceStatus)
         self._compared[database.digest] = database.master_password
         if status.password:
@@ -283,7 +288,7 @@ class FakeWorld:
 
     async def set_settings(self, uid: str, settings: Settings) -> None:
         """Apply the parameters that need no restart, and report the others as pending."""
-        status = self._require_reachable(uid)
+        status = _require_reachable(self, uid)
         if uid in self.outdated:
             self._refusing.add(uid)
             raise AgentOutdated(uid)
@@ -294,20 +299,20 @@ class FakeWorld:
 
     async def set_topology(self, uid: str, topology: Topology) -> None:
         """Send an instance the list of the cluster's serving instances."""
-        status = self._require_reachable(uid)
+        status = _require_reachable(self, uid)
         assert isinstance(status, InstanceStatus)
         assert status.topology is not None
         self.statuses[uid] = replace(status, topology=topology)
 
     async def pause(self, uid: str, order: PauseOrder) -> None:
         """Pause or resume an instance. A resuming writer stays in that state until the test promotes it."""
-        status = self._require_reachable(uid)
+        status = _require_reachable(self, uid)
         assert isinstance(status, InstanceStatus)
         self.statuses[uid] = obey_pause(status, order)
 
     async def set_turn(self, uid: str, turn: Turn) -> None:
         """Tell an instance whether and when it may start a failover election without the operator."""
-        status = self._require_reachable(uid)
+        status = _require_reachable(self, uid)
         assert isinstance(status, InstanceStatus)
         assert status.turn is not None
         self.statuses[uid] = replace(status, turn=turn)
@@ -316,10 +321,11 @@ class FakeWorld:
         """Stop reporting the statuses of all pods."""
         self._followed = {}
 
-    def _require_reachable(self, uid: str) -> InstanceStatus | StorageStatus:
-        if uid in self.unplugged or uid in self.deaf or uid not in self.statuses:
-            raise AgentDown(uid)
-        return self.statuses[uid]
+
+def _require_reachable(world: FakeWorld, uid: str) -> InstanceStatus | StorageStatus:
+    if uid in world.unplugged or uid in world.deaf or uid not in world.statuses:
+        raise AgentDown(uid)
+    return world.statuses[uid]
 
 
 def _step(world: FakeWorld) -> None:
