@@ -557,7 +557,8 @@ runbooks:
     Do not delete the writer's: []
     If only one pod is: [delete-pod]
     If the resynchronization cannot start: [dump-and-load]
-    If there is no writer: [recover, backtrack]
+    If it has no space: [let-volume-grow, expand-claim]
+    If it has stopped trying: [recover, backtrack]
   BorealisResizeFails:
     "NoRoom: free capacity on that": [repair-platform, switch-over]
     "ResizeRefused: raise the namespace's quota": [repair-platform]
