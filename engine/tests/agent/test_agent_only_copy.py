@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import sys
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
@@ -17,7 +18,7 @@ from borealis_engine.testing.waiting import eventually
 from borealis_engine.volume.core.spill import choose_refusal_mark, choose_yield_mark
 
 from ..small_disk import mount_small_disk
-from .conftest import HURRIED
+from .conftest import HURRIED, SHOWN_CHARACTERS
 from .sources import SPEC
 from .test_agent_full_volume import NOISE
 from .unreplayable import backtrack_alone, break_replay, run_unlogged
@@ -69,6 +70,7 @@ class Pods:
     async def strand(self):
         await break_replay(self.writer)
         await self.maker.until(lambda status: status.stranded)
+        await self.maker.kill()  # or the writer would reserve space for its image, and not begin to resynchronize
 
     async def request_resync(self):
         end = (await self.writer.status()).durable_lsn
@@ -82,6 +84,7 @@ class Pods:
     async def finish_resync(self):
         await self.leave_free(2048 * MIB)
         end = (await self.writer.until(lambda status: status.role is Role.WRITER and not status.resync)).durable_lsn
+        await self.maker.start()
         await self.maker.until(lambda it: it.replay_lsn >= end and not it.replay_error and not it.differing)
 
     async def lose_spilled_pages(self):
@@ -110,12 +113,13 @@ async def pods(folder, engine, monkeypatch, request):
                 yield made
             finally:
                 await asyncio.gather(made.writer.kill(), made.maker.kill())
+                sys.stdout.write(made.writer.log()[-SHOWN_CHARACTERS:])
 
 
 @pytest.mark.parametrize("pods", [pytest.param(1, marks=pytest.mark.core), 6], indirect=True)
 async def test_a_resynchronization_that_does_not_fit_completes_on_a_larger_volume(pods):
     await pods.strand()
-    await pods.spill(60)
+    await pods.spill(60 if len(pods.numbers) == 1 else 120)  # each of six nodes gets half of the image
     expected = await pods.read()
     await pods.resync_until_full()
     await pods.finish_resync()
@@ -129,6 +133,7 @@ async def test_the_pages_stay_although_a_diverged_replica_has_replayed_past_them
     await run_unlogged(pods.writer, "create view app.unlogged as select 1")
     await ask(pods.writer, SPEC, "create table starts_a_comparison (i int primary key)")
     await pods.maker.until(lambda status: status.differing)
+    await pods.maker.kill()
     expected = await pods.read()
     await pods.resync_until_full()
     await pods.finish_resync()
@@ -138,10 +143,13 @@ async def test_the_pages_stay_although_a_diverged_replica_has_replayed_past_them
 async def test_the_shutdown_waits_for_space_for_its_dirty_buffers(pods):
     await pods.strand()
     await pods.spill()
-    await pods.leave_free(choose_refusal_mark(0, 0))
-    with suppress(pods.writer.dialect.error):
-        while True:
+    while not (await pods.writer.until(lambda status: not status.full)).cache.refusal:
+        await pods.leave_free(choose_refusal_mark(0, 0) - MIB)
+        with suppress(pods.writer.dialect.error):
             await pods.insert()
+    for statement in ("update noise set s = null where i % 7 = 0", "select max(md5(s)) from noise"):
+        with suppress(pods.writer.dialect.error):
+            await ask(pods.writer, SPEC, statement)
     await pods.resync_until_full()
     await pods.finish_resync()
     assert (await pods.read())[0][0] == pods.commits * ROWS

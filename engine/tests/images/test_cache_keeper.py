@@ -222,3 +222,14 @@ async def test_once_nothing_can_be_freed_a_write_that_fits_waits_for_no_round(ca
     before = cached.cache._keeper._rounds
     await cached.run("for page in range(500): write('tables/new', page, 7)")
     assert cached.cache._keeper._rounds - before < 500
+
+
+async def test_during_a_shutdown_a_write_waits_until_the_volume_has_space(cached, monkeypatch):
+    monkeypatch.setattr(cache_keeper, "REFUSED_S", 0.5)
+    cached.store.failure = SpillRefused("the storage nodes are full")
+    problems = set()
+    cached.faults.guard.begin_shutdown(problems.add)
+    writing = asyncio.create_task(cached.run(FILL + f"print(attempt(opened('tables/new'), {DISK}))"))
+    await eventually(lambda: problems or writing.done(), seconds=60)
+    cached.store.failure = None
+    assert (await writing, problems) == ("done", {cache_keeper.NO_SPACE})

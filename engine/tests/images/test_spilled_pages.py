@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+from unittest.mock import AsyncMock
 
 import pytest
 from borealis_engine.instance.images.cache import spilled_pages
@@ -150,6 +151,18 @@ async def test_a_lost_blob_gives_an_error_and_stops_the_server(cached):
     assert await cached.run(FAILS.format(FIRST, 0)) == "EIO"
     await cached.is_halted.wait()
     assert cached.cache.has_lost_pages.is_set()
+
+
+async def test_a_read_that_would_crash_the_only_copy_waits_for_the_storage_nodes(cached, monkeypatch):
+    await cached.run(f"write({FIRST!r}, 0, 7)")
+    await cached.evict()
+    may_discard = AsyncMock(return_value=False)
+    cached.faults.guard.watch(lambda: True, may_discard)
+    monkeypatch.setattr(cached.faults.sources, "read", AsyncMock(side_effect=BlobUnavailable("away")))
+    reading = asyncio.create_task(cached.run(f"print(read({FIRST!r}, 0)[0])"))
+    await eventually(lambda: may_discard.await_count or reading.done(), seconds=60)
+    monkeypatch.undo()
+    assert (await reading, may_discard.called) == ("7", True)
 
 
 async def test_outdated_copies_are_compacted(cached, monkeypatch):

@@ -37,6 +37,7 @@ class MysqlFiles:
     """Classifies the files of a MySQL data directory for page images and the cache."""
 
     reads_all_files = True
+    survives_io_errors = False
     rebases = False
     table_files = ("*.ibd", "*.ibu", "ibdata1", "undo_[0-9][0-9][0-9]")
     # Page images omit the logs. `preload/refusals.c` exempts writes to them from the spill limit

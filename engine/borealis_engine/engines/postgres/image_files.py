@@ -45,6 +45,7 @@ class PostgresFiles:
     """Classifies the files of a PostgreSQL 15 to 19 data directory for page images and the cache."""
 
     reads_all_files = False
+    survives_io_errors = True
     rebases = True
     table_files = ("base/[0-9]*/[0-9]*", "global/[0-9]*", "pg_tblspc/*/*/*/[0-9]*")
     temporary_files = (

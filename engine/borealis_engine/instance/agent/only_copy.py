@@ -27,12 +27,12 @@ log = logging.getLogger(__name__)
 RESTART: Final = "the restart of the writer"  # a key of an instance's `faults`
 PROTECT_S: Final = 2.0
 ASK_S: Final = 0.5  # between two questions to the storage nodes, at least
-SOLVED_S: Final = 10.0  # a problem has ended if its restart was not requested again for so long
+SOLVED_S: Final = 30.0  # a problem has ended if it is not met again for so long; a fetch takes a third of it to fail
 USUAL_S: Final = 10.0  # a longer wait for the materializer is a fault
 
 
 @dataclass(slots=True, kw_only=True)
-class _Request:
+class _PendingRestart:
     end: Replayed  # of the durable log when the problem was found
     first_at: float
     last_at: float = float("-inf")
@@ -44,7 +44,7 @@ class OnlyCopy:
     def __init__(self) -> None:
         self.is_certain = False  # a replica has stopped or diverged; nothing resets it
         self._writer: tuple[Leadership, Members] | None = None
-        self._requests: dict[str, _Request] = {}  # by problem
+        self._requests: dict[str, _PendingRestart] = {}  # by problem
 
     @property
     def problem(self) -> str:
@@ -73,7 +73,7 @@ class OnlyCopy:
         if problem not in self._requests:
             log.warning("%s, so the writer will restart once a replica has its commits", problem)
             end = Replayed(epoch=leadership.epoch, lsn=leadership.durable)
-            self._requests[problem] = _Request(end=end, first_at=now)
+            self._requests[problem] = _PendingRestart(end=end, first_at=now)
         request = self._requests[problem]
         if now - request.last_at < ASK_S:
             return False
@@ -89,7 +89,7 @@ class OnlyCopy:
         while not await self.may_discard(problem):
             await sleep_on_grid(2 * ASK_S)
 
-    def _list_open(self) -> dict[str, _Request]:
+    def _list_open(self) -> dict[str, _PendingRestart]:
         since = time.monotonic() - SOLVED_S
         return {problem: request for problem, request in self._requests.items() if request.last_at > since}
 

@@ -15,13 +15,14 @@ from typing import Final, Self
 
 from borealis_engine.instance.images.archive import unpack
 from borealis_engine.instance.images.cache.file_survey import SpillableFiles
-from borealis_engine.instance.images.cache.page_cache import MayDiscard, PageCache, always_discard
+from borealis_engine.instance.images.cache.page_cache import PageCache
 from borealis_engine.instance.images.cache.spill_store import NoSpill, SpillStore
 from borealis_engine.instance.images.extraction import OnProgress, as_failed_attach, write_files
 from borealis_engine.instance.images.file_listing import MANY_FILES
 from borealis_engine.instance.images.file_rules import FileRules
 from borealis_engine.instance.images.image_reader import read_tree
 from borealis_engine.instance.images.initial_image import decrypt_image
+from borealis_engine.instance.images.lazy.crash_guard import MayDiscard, always_discard
 from borealis_engine.instance.images.lazy.lazy_files import COMPLETE, CachedFiles, LazyFiles
 from borealis_engine.instance.images.lazy.missing_pages import is_available
 from borealis_engine.instance.images.lazy.page_faults import PageFaults

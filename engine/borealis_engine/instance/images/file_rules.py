@@ -18,6 +18,10 @@ class FileRules(Protocol):
         """Whether the server reads a part of each table's files when it starts."""
 
     @property
+    def survives_io_errors(self) -> bool:
+        """Whether a page that cannot be read or written fails only a statement. Otherwise the server aborts."""
+
+    @property
     def rebases(self) -> bool:
         """Whether a running instance can switch to a later page image. Otherwise the operator has to restart it.
 

@@ -207,6 +207,7 @@ class ToyFiles:
     """
 
     reads_all_files = False
+    survives_io_errors = True
     rebases = True
     table_files = ("tables/*",)
     temporary_files = ("*.tmp",)

@@ -25,6 +25,7 @@ from borealis_engine.instance.agent.replica import Replica
 from borealis_engine.instance.agent.roles import Writing
 from borealis_engine.instance.agent.travel.branching import Branching, Overtaken
 from borealis_engine.instance.agent.travel.restoration import FAILURES, Restored
+from borealis_engine.instance.images.cache.cache_keeper import NO_SPACE
 from borealis_engine.instance.images.cache.page_cache import LOST
 from borealis_engine.instance.images.capture import Capture
 from borealis_engine.instance.images.changed_files import ChangedFiles
@@ -50,9 +51,6 @@ LONGEST_REST_S: Final = 600.0
 RECENT_S: Final = 3600.0
 AGAIN_S: Final = 2.0  # seconds between two attempts
 SHUTDOWN: Final = "shutdown.json"
-NO_SPACE: Final = (
-    "the storage nodes have no space for the changed pages; raise spec.storage.maxSize, or enlarge the claims"
-)
 IMAGING: Final = "the writer's changed pages become the next page image"
 OpenChanges: TypeAlias = Callable[[], Awaitable[ChangedFiles]]
 SALVAGE: Final = "repair that or drop the affected table, or else dump all data that can be read"
@@ -195,7 +193,7 @@ class Resync:
         log.warning("resynchronizing the replicas from this writer's data files")
         self._step("the writer shuts down")
         if replica.cache is not None:
-            replica.cache.never_fail_writes(partial(self._step, NO_SPACE))
+            replica.cache.faults.guard.begin_shutdown(self._step)
         lowest = await replica.server.shut_down(is_current=True)
         await self._attachment.stop_companions()
         if replica.cache is not None:

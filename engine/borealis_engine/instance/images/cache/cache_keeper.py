@@ -40,6 +40,9 @@ FORGOTTEN_S: Final = 120.0  # the REFUSED_S period starts over after this long w
 ROUND_PAGES: Final = 4 * BLOB_PAGES  # the most pages that one round frees
 GRANT: Final = MIB  # bytes that the server may write without asking again, once nothing can be freed
 AT_LIMIT: Final = "the spilled pages have reached their limit (spec.storage.spillLimit)"
+NO_SPACE: Final = (
+    "the storage nodes have no space for the changed pages; raise spec.storage.maxSize, or enlarge the claims"
+)
 _running: Final = defaultdict[int, set["CacheKeeper"]](set)  # the keepers of this process, by device
 
 
@@ -48,7 +51,6 @@ class CacheKeeper:
 
     def __init__(self, faults: PageFaults, spilled: SpilledPages, eviction: Eviction, tracking: FileTracking) -> None:
         self.waited_s = 0.0  # total time that the server's writes have waited for space
-        self.on_full: Callable[[], None] | None = None  # see `PageCache.never_fail_writes`
         self._faults = faults
         self._head = faults.map.head
         self._device = faults.map.data.stat().st_dev
@@ -66,6 +68,7 @@ class CacheKeeper:
         self._refused_since = math.inf  # by the monotonic clock
         self._spill_backoff = Backoff(0.1)
         self._spill_at = 0.0  # no upload before this time
+        self._urgent_at = 0.0  # likewise for `_avert_crash`
         self._seen_credit = 0  # at the last survey; it changes with each write
         self._measure_disk()
 
@@ -145,11 +148,11 @@ class CacheKeeper:
         """
         if request.reason is SpaceReason.WAITS_FOR_RESERVE:
             may_help = self._can_free_space or request.descriptor is not None  # that file may bring pages to spill
-            if may_help or self.on_full:
+            if may_help or self._faults.guard.is_armed:
                 await self._wait(request.size, lambda: self._limits.least, lowest=self._limits.least)
             return True
         lowest = self._limits.own_reserve if request.reason is SpaceReason.WAITS_TO_ENLARGE else self._limits.least // 2
-        if await self._wait(request.size, lambda: self._limits.reserve, lowest=lowest):
+        if await self._wait(request.size, lambda: self._limits.reserve, lowest=lowest, fails_only_statement=True):
             return True
         if self._disk.free < lowest + request.size:
             return False
@@ -157,11 +160,13 @@ class CacheKeeper:
             self._head.credit = GRANT
         return True
 
-    async def _wait(self, size: int, level: Callable[[], int], *, lowest: int) -> bool:
+    async def _wait(
+        self, size: int, level: Callable[[], int], *, lowest: int, fails_only_statement: bool = False
+    ) -> bool:
         """Wait until the disk has `level()` + `size` bytes free. Return False if eviction cannot free that much.
 
         If fewer than `lowest` + `size` bytes are free, a False result makes the caller's write fail. In that case,
-        False is returned only after one more full eviction pass has been tried.
+        False is returned only after one more full eviction pass has been tried, and only if `CrashGuard` agrees.
         """
         self._measure_disk()
         if self._disk.free < self._limits.ample + size:
@@ -171,9 +176,10 @@ class CacheKeeper:
         try:
             while self._disk.free < level() + size:
                 is_harmless = self._disk.free >= lowest + size
-                if self.on_full and self._spill_error and not is_harmless:
-                    self.on_full()
-                elif not self._can_free_space and (is_harmless or self._rounds >= fresh):
+                if not self._can_free_space and is_harmless:
+                    return False
+                is_futile = not self._can_free_space and self._rounds >= fresh
+                if is_futile and not await self._must_wait(fails_only_statement=fails_only_statement):
                     return False
                 for keeper in self._sharers:
                     keeper._request_round()
@@ -181,6 +187,12 @@ class CacheKeeper:
             return True
         finally:
             self._demands.remove(size)
+
+    async def _must_wait(self, *, fails_only_statement: bool) -> bool:
+        if self._refused_since == math.inf:  # a larger volume would not help
+            return False
+        must_wait = await self._faults.guard.must_wait(NO_SPACE, fails_only_statement=fails_only_statement)
+        return must_wait and self._rounds < math.inf
 
     @property
     def _can_free_space(self) -> bool:
@@ -270,6 +282,9 @@ class CacheKeeper:
         if not self._faults.evicts:
             log.info("the database does not fit on the local disk, so the least recently used pages will be evicted")
             self._head.evicts = True
+        if await self._avert_crash():
+            self._is_exhausted = False
+            return
         count = min(max(lack // PAGE, BLOB_PAGES), ROUND_PAGES, eviction.resident - keeps)
         may_spill = time.monotonic() >= self._spill_at
         chosen = await eviction.choose(count, may_spill=may_spill)
@@ -281,6 +296,25 @@ class CacheKeeper:
             if self._spilled.written > written:
                 self._note_upload()
             self._is_exhausted = eviction.evicted == evicted and time.monotonic() - self._refused_since > REFUSED_S
+
+    async def _avert_crash(self) -> bool:
+        """Spill a few pages into the space that the storage nodes keep for the log. Return whether that has helped.
+
+        The disk stays too full for files to grow. So a large statement still fails, but its rollback can complete.
+        """
+        is_critical = self._disk.free < self._limits.critical + self._largest_demand
+        may_spill = self._refused_since < math.inf and time.monotonic() >= self._urgent_at
+        if not (is_critical and may_spill and self._faults.guard.is_armed):
+            return False
+        evicted = self._eviction.evicted
+        self._spilled.is_urgent = True
+        try:
+            await self._eviction.free(await self._eviction.choose(BLOB_PAGES, may_spill=True))
+        except SpillRefused:  # the ordinary uploads report it
+            self._urgent_at = time.monotonic() + WATCH_S
+        finally:
+            self._spilled.is_urgent = False
+        return self._eviction.evicted > evicted
 
     def _note_upload(self) -> None:
         if self._spill_error:

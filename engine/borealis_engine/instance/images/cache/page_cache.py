@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final, Self, TypeAlias
+from typing import Any, Final, Self
 
 from borealis_engine.contract.volume import Epoch
 from borealis_engine.instance.images.cache.cache_keeper import CacheKeeper
@@ -20,6 +20,7 @@ from borealis_engine.instance.images.cache.spill_store import OpenSpill, SpillSt
 from borealis_engine.instance.images.cache.spilled_pages import SpilledPages
 from borealis_engine.instance.images.file_rules import FileRules
 from borealis_engine.instance.images.image_reader import read_tree
+from borealis_engine.instance.images.lazy.crash_guard import MayDiscard, always_discard
 from borealis_engine.instance.images.lazy.missing_pages import MissingPages
 from borealis_engine.instance.images.lazy.page_faults import AWAITED_S, PageFaults
 from borealis_engine.instance.images.lazy.page_runs import split_range
@@ -36,12 +37,6 @@ DISCARD_ATTEMPTS: Final = 5  # a session that reads the page meanwhile keeps it 
 MOST_RECALLED: Final = 128  # pages; more would probably be spilled again soon
 LOSS_S: Final = 1.0  # between two requests for the restart that a loss requires
 LOST: Final = "spilled pages are lost or unreachable"
-MayDiscard: TypeAlias = Callable[[str], Awaitable[bool]]  # whether a problem may be cured by a new data directory now
-
-
-async def always_discard(problem: str) -> bool:
-    """Allow a new data directory for any problem. This is right for a server whose changes all come from the log."""
-    return True
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -204,7 +199,7 @@ class PageCache:
         """Serve the server's requests for pages and disk space, and run eviction, for the duration of the block.
 
         `halt` stops the server. It is called if spilled pages are lost, since only a new directory can replace them.
-        Until `may_discard` agrees, only the statements that need those pages fail.
+        Until `may_discard` agrees, only the statements that need those pages fail or wait.
         """
         assert not self._is_loaded, "a loaded cache would evict dirty pages without spilling them"
 
@@ -214,6 +209,7 @@ class PageCache:
             self.has_lost_pages.set()
             await halt()
 
+        self.faults.guard.watch(lambda: is_writer() and not self._rules.survives_io_errors, may_discard)
         self.spilled.is_writer = is_writer
         self.faults.await_space = self._keeper.await_space
         self._keeping = start_task(self._keeper.run(), "the eviction of pages")
@@ -242,13 +238,6 @@ class PageCache:
     async def protect(self, epoch: Epoch) -> None:
         """Have the storage nodes keep all pages that are not on the disk, because they are the writer's of `epoch`."""
         await self.spilled.store.protect(epoch, self.image.name if self.image else "")
-
-    def never_fail_writes(self, on_full: Callable[[], None]) -> None:
-        """From now on, let writes wait while the storage nodes refuse pages. `on_full` is called while one waits.
-
-        This is for a shutdown, which a failed write would turn into a crash.
-        """
-        self._keeper.on_full = on_full
 
     def restrict_eviction(self, find_evictable: FindEvictable) -> None:
         """Let `find_evictable` limit which pages may be evicted. Call this before `serve`.

@@ -17,6 +17,11 @@ class SpaceLimits:
     own_reserve: int  # `reserve` without the space kept free for the kubelet, which never makes a write fail
     least: int  # below this, the writes of the log wait too
 
+    @property
+    def critical(self) -> int:
+        """The level below which reads and writes are about to fail."""
+        return (self.own_reserve + self.least) // 2
+
     @classmethod
     def of(cls, disk: DiskSpace) -> Self:
         """Return the free space thresholds for a disk of this size.

@@ -63,6 +63,7 @@ class SpilledPages:
         self.size = 0  # bytes of all blobs
         self.written = 0  # pages that were ever spilled, without those that a compaction has moved
         self.is_writer: Callable[[], bool] = lambda: False
+        self.is_urgent = False  # the server would crash without the upload, which so has the priority of replay
         self._loss: asyncio.Future[BlobAbsent] | None = None  # see `await_loss`
         self._key = AESGCM.generate_key(256)
         self._cipher = AESGCM(self._key)
@@ -198,7 +199,7 @@ class SpilledPages:
         self._numbers += len(wanted)
         content, layers = await in_thread(self._pack, wanted, read, first)
         for_replay = not self.is_writer() and not any(file.is_temporary for file, _ in wanted)
-        name = await self.store.put(content, for_replay=for_replay)
+        name = await self.store.put(content, for_replay=for_replay or self.is_urgent)
         self._blobs[name] = _Blob(size=len(content))
         self.size += len(content)
         for number, (extent, layer) in enumerate(zip(wanted, layers, strict=True), first):

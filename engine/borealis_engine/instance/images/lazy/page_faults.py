@@ -16,6 +16,7 @@ from contextlib import asynccontextmanager, suppress
 from itertools import chain
 from typing import Final
 
+from borealis_engine.instance.images.lazy.crash_guard import CrashGuard
 from borealis_engine.instance.images.lazy.deferred_files import DeferredFiles
 from borealis_engine.instance.images.lazy.fetch_budget import FetchBudget
 from borealis_engine.instance.images.lazy.file_requests import answer_file_requests
@@ -43,6 +44,7 @@ STEP: Final = 256  # pages that the background fetches at once
 AT_ONCE: Final = 4  # extents that `fetch_all` fetches concurrently
 AWAITED_S: Final = 0.2  # fetched pages are not evicted for this long: a read needs all its pages at the same time
 ONE_READ: Final = 16  # pages that a server reads with one call, by default at most
+UNAVAILABLE: Final = "pages cannot be fetched from the storage nodes"
 PROBE_S: Final = 1.0  # seconds between two attempts to read pages that no storage node gave
 
 
@@ -60,6 +62,7 @@ class PageFaults:
         # Waits for space for so many bytes, and returns how many are free for pages. OSError if the disk stays full
         self.await_space: Callable[[int], Awaitable[int]] = _has_space
         self.deferred = DeferredFiles(files, sources)
+        self.guard = CrashGuard()
         self.budget = FetchBudget()
         self.error = ""  # the file whose pages cannot be read, and why; `_probe` empties it
         self.native: NativePages | None = None  # only within `serve`
@@ -312,7 +315,7 @@ class PageFaults:
         self._awaited[request] = _split(file, first, min(count, ONE_READ))
         try:
             for (_, extent), pages in wanted.items():
-                await self.fetch_pages(file, extent, pages)
+                await self._fetch_guarded(file, extent, pages)
         except (BlobUnavailable, ManifestMalformed, OSError) as error:
             log.error("could not fetch pages of %s starting at page %d: %s", self.sources.describe(file), first, error)
             return False
@@ -320,6 +323,15 @@ class PageFaults:
             self._awaited[request] = wanted
             asyncio.get_running_loop().call_later(AWAITED_S, self._awaited.pop, request)
         return True
+
+    async def _fetch_guarded(self, file: TrackedFile, extent: int, pages: int) -> None:
+        while True:
+            try:
+                return await self.fetch_pages(file, extent, pages)
+            except (BlobUnavailable, ManifestMalformed):
+                if not await self.guard.must_wait(UNAVAILABLE):
+                    raise
+            await asyncio.sleep(PROBE_S)
 
     async def _fetch_together(self, wanted: Wanted, *, hinted: bool = False) -> None:
         """Fetch the missing pages among `wanted`, across extents, with as few requests as possible.
