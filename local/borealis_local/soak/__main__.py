@@ -33,14 +33,16 @@ from borealis_local.soak.mysql.workload import MysqlWorkload
 from borealis_local.soak.operations.cycles import OperationsSoak, start_regions
 from borealis_local.soak.postgres.workload import PostgresWorkload
 from borealis_local.soak.report import Report
-from borealis_local.soak.small_disks import SMALL_DISKS, SmallDiskSoak, create_ballast
+from borealis_local.soak.small_disks import SMALL_DISKS, SmallDiskSoak, create_ballast, create_numbers
 from borealis_local.soak.startup import start_cluster
+from borealis_local.soak.stopped_replay import TIGHT, outlast_stopped_replay
 from borealis_local.soak.travel import BriefTravelSoak, TravelSoak
 from borealis_local.soak.workload import DATABASE, Workload
 
 PLACE: Final = "/var/tmp"  # on a disk, and open to the server's user
 STATES: Final = ("state", "second")  # the folder of each region
-SPEC: Final = {"databaseName": DATABASE, "storage": {"size": "20Gi", "replayTarget": "1s"}}
+STORAGE: Final = {"size": "20Gi", "replayTarget": "1s"}
+SPEC: Final = {"databaseName": DATABASE, "storage": STORAGE}
 BRIEF_MINUTES: Final = 2  # a shorter soak has one restore and one backtrack with travel, no restore with operations
 HASTY: Final = {names.ENV_COMPARE_IMAGES: "true", names.ENV_HASTY_IMAGES: "true"}
 PATIENCE_S: Final = 300  # overtime after which the soak counts as hung: two cycles on busy CPUs can take this long
@@ -70,7 +72,7 @@ def main() -> None:
     states = [LocalCluster(state=folder / name, scratch=folder, env=env) for name in STATES[: given.regions]]
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("soak: stopped"))  # the cluster is stopped, too
     signal.signal(signal.SIGALRM, _complain)
-    signal.alarm(int(given.minutes * 60) + PATIENCE_S * (2 if given.small_disks else given.regions))
+    signal.alarm(int(given.minutes * 60) + PATIENCE_S * (3 if given.small_disks else given.regions))
     try:
         with ExitStack() as stack:
             _run(_prepare(states, given, report, say, stack), say.began + given.minutes * 60)
@@ -151,9 +153,12 @@ def _prepare(
     spec = {**SPEC, **workload.spec}
     if given.small_disks:
         kind = SmallDiskSoak
-        spec |= SMALL_DISKS
+        spec |= {**SMALL_DISKS, "storage": {**STORAGE, **TIGHT}}
     start_cluster(local, {**spec, "readers": kind.readers}, encrypted=report.encrypted)
     if given.small_disks:
+        create_numbers(local.uri())
+        outlast_stopped_replay(local, workload, say, readers=kind.readers)
+        report.faults["stop replay"] += 1
         create_ballast(local.uri())
     workload.create_tables(local.uri(), given.scale or min(5, max(2, int(given.minutes))))
     say("the cluster is up")

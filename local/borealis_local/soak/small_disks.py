@@ -27,10 +27,14 @@ _FAULTS: Final = re.compile("No space left|is full|invalid page")  # errors that
 _DISK_FULL: Final = "53100"  # SQLSTATE
 
 
-def create_ballast(url: str) -> None:
-    """Create and fill the `ballast` table, which exceeds an instance's disk. The SQL works on both engines."""
+def create_numbers(url: str) -> None:
+    """Create the table `ballast_numbers`, from which large tables are filled."""
     ask(url, "create table ballast_numbers (n int primary key)")
     ask(url, f"insert into ballast_numbers values {', '.join(f'({n})' for n in range(2 * BATCH))}")
+
+
+def create_ballast(url: str) -> None:
+    """Create and fill the `ballast` table, which exceeds an instance's disk. The SQL works on both engines."""
     ask(url, "create table ballast (id int primary key, version int not null, filler varchar(1800) not null)")
     for first in range(0, 2 * HALF, 2 * BATCH):
         ids = f"select n + {first} as id from ballast_numbers"

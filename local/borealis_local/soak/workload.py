@@ -47,6 +47,9 @@ class Workload(Protocol):
         PostgreSQL is killed right after a WAL segment switch, and MySQL while commits are in flight.
         """
 
+    def break_replay(self, local: LocalCluster) -> None:
+        """Commit something that no replica can replay, with the help of the superuser."""
+
     def check_reader(self, local: LocalCluster, reader: Pod, books: Books) -> list[str]:
         """Wait for a reader to catch up, run the consistency checks on it, and return any failures.
 

@@ -3,8 +3,11 @@
 import signal
 from collections.abc import Mapping
 from dataclasses import replace
+from pathlib import Path
 from typing import Final
 
+import pymysql
+from borealis_engine.contract import names
 from borealis_engine.contract.engines import MYSQL
 from borealis_engine.contract.mysql_parameters import COMPARE_SECONDS
 from borealis_engine.service.host.signals import signal_all
@@ -17,6 +20,8 @@ from borealis_local.soak.books import ROWS, Books
 from borealis_local.soak.injection import PODS, Injector, Pod, await_successor, name_of
 from borealis_local.soak.mysql.changes import ACCOUNTS, SETUP, TRANSFER, MysqlChanges, connect, run_script
 from borealis_local.soak.mysql.checks import find_faults
+from borealis_local.soak.processes import read_variable
+from borealis_local.soak.workload import DATABASE
 
 COMPARE_S: Final = 5
 TRANSFER_PAUSE_S: Final = 0.005
@@ -60,6 +65,16 @@ class MysqlWorkload:
         signal_all(signal.SIGKILL, [agent])
         await_successor(local, before["epoch"], "under load")
         return "kill", f"kill writer {before['writer']}"
+
+    def break_replay(self, local: LocalCluster) -> None:
+        """Update a row that only the writer has."""
+        agent = Injector(local).processes({"metadata": {"name": local.status()["writer"]}})[0]
+        socket = Path(read_variable(agent, names.ENV_RUN_DIR), "mysql", "sql")
+        ask(local.uri(), "create table unlogged (id int primary key)")
+        with pymysql.connect(unix_socket=str(socket), user=names.SUPERUSER, autocommit=True) as session:
+            session.query("set sql_log_bin = 0")
+            session.query(f"insert into {DATABASE}.unlogged values (1)")
+        ask(local.uri(), "update unlogged set id = 2")
 
     def check_reader(self, local: LocalCluster, reader: Pod, books: Books) -> list[str]:
         """Compare all readers with the writer, and verify the recorded commits, indexes and TPC-B sums on `reader`."""

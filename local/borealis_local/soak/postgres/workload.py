@@ -73,6 +73,14 @@ class PostgresWorkload:
         """Kill the writer right after a WAL segment switch. Return the name of this fault, and a log message."""
         return "kill-after-switch", kill_after_switch(local)
 
+    def break_replay(self, local: LocalCluster) -> None:
+        """Create a tablespace in a folder that only the writer's data directory has, and drop it."""
+        sockets = _find_sockets(local, {"metadata": {"name": local.status()["writer"]}})
+        with connect(sockets, DATABASE) as connection:
+            connection.execute("copy (select where false) to program 'mkdir pg_stat_tmp/only_here'")
+            connection.execute("create tablespace only_here location '/proc/self/cwd/pg_stat_tmp/only_here'")
+            connection.execute("drop tablespace only_here")
+
     def check_reader(self, local: LocalCluster, reader: Pod, books: Books) -> list[str]:
         """Wait for a reader to catch up, then verify its recorded commits, pages, indexes and pgbench balances."""
         sockets = _find_sockets(local, reader)
