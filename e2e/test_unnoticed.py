@@ -3,6 +3,7 @@
 Each scenario notes its limit for the report. It requires only a generous one, because the machine may be busy.
 """
 
+import json
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack
@@ -17,7 +18,7 @@ from e2e.database import Database
 from e2e.images import Images
 from e2e.kind import Kind
 from e2e.process import wait_until
-from e2e.release import Release
+from e2e.release import NAMESPACE, Release
 from e2e.report import Scenario
 from e2e.user import User
 from e2e.workload import IMPATIENT_S, ClientPod, Ledger, side_by_side
@@ -52,6 +53,29 @@ def proxied(quickstart: Database, client: ClientPod) -> Iterator[Database]:
     yield quickstart
     quickstart.patch_spec({"proxy": None})
     wait_until("the proxy is gone", lambda: not quickstart.pods(component="proxy"), timeout=60)
+
+
+def test_switchovers_beside_crashes(scenario: Scenario, cluster: Kind, client: ClientPod, proxied: Database) -> None:
+    """Switchovers and killed servers in turns, by the multi-host URI and by the proxy."""
+    secret = proxied.credentials()
+    for event in ("switchover", "crash") * 4:
+        old = proxied.wait_until_whole(READERS, timeout=180)
+        node = proxied.writer()["spec"]["nodeName"]
+        ledgers = [Ledger(client=client, url=secret[way], name=way, rate=40) for way in ("multi-host-uri", "proxy-uri")]
+        with side_by_side(ledgers):
+            if event == "switchover":
+                proxied.patch_spec({"failover": {"epoch": old["epoch"]}})
+            else:
+                cluster.exec_directly(node, old["writer"], "python3", "-c", scripts.KILL_POSTMASTER)
+            wait_until("a later epoch", lambda old=old: proxied.status()["epoch"] > old["epoch"], timeout=GENEROUS_S)
+            proxied.wait_until_whole(READERS, timeout=180)
+            for ledger in ledgers:
+                ledger.wait_for_commits(20, timeout=GENEROUS_S)
+        for ledger in ledgers:
+            ledger.audit(scenario, longest_gap=GENEROUS_S)
+            scenario.figures.setdefault(f"seconds_of_{event}_by_{ledger.name}", []).append(
+                ledger.verdict["longest_gap"]
+            )
 
 
 def test_parameter(scenario: Scenario, client: ClientPod, proxied: Database) -> None:
@@ -134,6 +158,65 @@ def test_zone_cut_off(
     ledger.audit(scenario, longest_gap=GENEROUS_S)
     assert quickstart.zone_of(quickstart.writer()) != zone
     quickstart.wait_until_whole(READERS, timeout=240)
+
+
+@repeated
+def test_zone_with_leader_and_proxy_lost(
+    scenario: Scenario, cluster: Kind, client: ClientPod, proxied: Database, release: Release, repeat: str
+) -> None:
+    """The writer's zone frozen with the leading operator and a proxy pod, by the writer endpoint and by the proxy."""
+    scenario.limit = 7
+    nodes, lost = _gather_in_one_zone(proxied, release)
+    leader = release.leader()
+    [standby] = [pod for pod, node in release.pods().items() if node not in nodes]
+    urls = {"endpoint": proxied.url(), "proxy": proxied.credentials()["proxy-uri"]}
+    ledgers = [
+        Ledger(client=client, url=url, name=f"zone-{way}-{repeat}", rate=40, deadline=IMPATIENT_S)
+        for way, url in urls.items()
+    ]
+    with side_by_side(ledgers), ExitStack() as cut:
+        for node in nodes:
+            cut.callback(cluster.resume, node)
+        cluster.pause(*nodes)
+        for ledger in ledgers:
+            ledger.wait_for_commits(100, timeout=2 * GENEROUS_S)
+        wait_until("another leader", lambda: release.leader() != leader, timeout=GENEROUS_S)
+        wait_until("the proxy pod is unlisted", lambda: lost not in _list_proxies(cluster, proxied), timeout=GENEROUS_S)
+        conditions = {each["type"]: each["status"] for each in proxied.pod(lost)["status"]["conditions"]}
+        assert conditions["Ready"] == "True", "Kubernetes has noticed the node first"
+        log = cluster.kubectl("logs", "-n", NAMESPACE, standby)
+        assert "this standby keeps the endpoints current" in log.partition("is now active")[0]
+    for ledger in ledgers:
+        ledger.audit(scenario, longest_gap=GENEROUS_S)
+    scenario.figures["seconds_by_endpoint_and_proxy"] = [ledger.verdict["longest_gap"] for ledger in ledgers]
+    scenario.figures["last_failover"] = proxied.wait_until_whole(READERS, timeout=240)["lastFailover"]
+    wait_until("two proxy pods are listed", lambda: len(_list_proxies(cluster, proxied)) == 2, timeout=120)
+    release.wait_until_ready(120)
+
+
+def _gather_in_one_zone(database: Database, release: Release) -> tuple[list[str], str]:
+    """Move the writer and the leading operator to the zone of a proxy pod. Return its nodes and that pod."""
+    epoch = database.wait_until_whole(READERS, timeout=180)["epoch"]
+    proxies = {database.zone_of(pod): pod["metadata"]["name"] for pod in database.pods(component="proxy")}
+    if database.zone_of(database.writer()) not in proxies:
+        near = next(pod for pod in database.pods(role="reader") if database.zone_of(pod) in proxies)
+        database.patch_spec({"failover": {"epoch": epoch, "to": near["metadata"]["labels"]["borealis.dev/instance"]}})
+        wait_until("a later epoch", lambda: database.status()["epoch"] > epoch, timeout=60)
+        database.wait_until_whole(READERS, timeout=120)
+    writer = database.writer()
+    release.make_leader_run_on(writer["spec"]["nodeName"])
+    database.wait_until_whole(READERS, timeout=60)
+    zone = database.zone_of(writer)
+    return [node for node, where in database.zones().items() if where == zone], proxies[zone]
+
+
+def _list_proxies(cluster: Kind, database: Database) -> set[str]:
+    """Return the pods to which the proxy's Service sends new clients."""
+    selector = f"kubernetes.io/service-name={database.name}-proxy"
+    slices = json.loads(cluster.kubectl("get", "endpointslices", "-l", selector, "-o", "json"))["items"]
+    return {
+        end["targetRef"]["name"] for each in slices for end in each["endpoints"] or () if end["conditions"]["ready"]
+    }
 
 
 def _change_unnoticed(scenario: Scenario, client: ClientPod, database: Database, change: Callable[[], None]) -> None:
