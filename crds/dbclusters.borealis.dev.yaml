@@ -656,6 +656,7 @@ spec:
                 publicStatements:
                   description: >-
                     Lets anyone who can reach port 7402, such as Prometheus, read the normalized statements of the last minute.
+                    Condition WriterStable then shows those of a lost writer.
                     borealis top and the console do not need it. Defaults to false, but to true for a cluster that was created
                     by release 0.3.0 or earlier. Changes require no restart.
                   type: boolean

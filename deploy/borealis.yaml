@@ -1158,6 +1158,7 @@ spec:
                 publicStatements:
                   description: >-
                     Lets anyone who can reach port 7402, such as Prometheus, read the normalized statements of the last minute.
+                    Condition WriterStable then shows those of a lost writer.
                     borealis top and the console do not need it. Defaults to false, but to true for a cluster that was created
                     by release 0.3.0 or earlier. Changes require no restart.
                   type: boolean
@@ -2617,6 +2618,33 @@ spec:
                         description: WAL above which the slot is dropped.
                         type: integer
                         format: int64
+                writerLosses:
+                  description: The unplanned ends of writers in the last ten minutes, oldest first, and at most ten.
+                  type: array
+                  x-kubernetes-list-type: atomic
+                  items:
+                    description: One such end.
+                    type: object
+                    properties:
+                      pod:
+                        description: Name of the writer's pod.
+                        type: string
+                      epoch:
+                        description: The epoch in which it was the writer.
+                        type: integer
+                        format: int64
+                      time:
+                        description: When the loss was noticed.
+                        type: string
+                        format: date-time
+                      reason:
+                        description: >-
+                          out-of-memory; agent-lost if the container has ended otherwise or the pod is unreachable; or a
+                          cause of the metric borealis_instance_leaderships_ended_total, such as server-died or lease-lost.
+                        type: string
+                      message:
+                        description: The cause in words.
+                        type: string
                 laggingReaders:
                   description: Readers that are excluded from the reader endpoint because of spec.maxReaderLag.
                   type: array
@@ -3166,6 +3194,7 @@ spec:
                     KeyCredentialsCurrent while the token for Vault is going to expire;
                     LogsExported with spec.serverLogExport;
                     ReplayRunning; CopiesEqual with MySQL; SwitchoverReady while a switchover waits;
+                    WriterStable after a writer has run out of memory, or several writers were lost;
                     ProxyReady with spec.proxy.enabled; GlobalRole and GlobalReplication with spec.global;
                     ReadersCurrent with spec.maxReaderLag; CustomEndpointsReady with spec.customEndpoints;
                     ExtensionsReady with spec.extensions; CollationsCurrent while one is outdated;
@@ -3830,6 +3859,11 @@ spec:
             - --lease-name=borealis-operator
           ports:
             - {name: probe, containerPort: 7402}
+          startupProbe:
+            httpGet: {path: /healthz, port: probe}
+            periodSeconds: 1
+            timeoutSeconds: 5
+            failureThreshold: 1800
           livenessProbe:
             httpGet: {path: /healthz, port: probe}
             periodSeconds: 10

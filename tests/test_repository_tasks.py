@@ -12,6 +12,7 @@ TAKEN = {
     "volume/client/hedging.py": (1, "the caller takes each result"),
     "volume/client/images.py": (1, "gather_lists takes each result"),
     "volume/client/publication.py": (1, "the publication takes each result"),
+    "service/early_probes.py": (1, "without the thread the liveness probe fails"),
     "service/http.py": (1, "a failed handshake closes its connection, and is counted"),
     "main/storage.py": (1, "any end stops the process"),
     "service/host/directories.py": (1, "wait_empty awaits it"),

@@ -62,6 +62,11 @@ conditions:
         RestoreFailed: As for `Ready`.
         Secondary: Another region is the primary, or is about to be.
         Deleting: As for `Ready`.
+    WriterStable:
+      means: Present only for up to ten minutes after unplanned ends of writers. The message has the last cause, and with `spec.publicStatements` the statements that had run longest.
+      false:
+        WriterOutOfMemory: The kernel has killed the last lost writer's container, or a process of its server, for lack of memory.
+        WritersLost: At least two writers were lost within ten minutes. `status.writerLosses` lists them.
     GlobalRole:
       means: The cluster has the role that `spec.global` requests, or one from a later term. Present only in a global database.
       true:

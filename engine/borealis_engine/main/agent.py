@@ -1,5 +1,6 @@
 """`borealis-agent`: runs one database instance, as PID 1 of an instance pod. Its environment configures it."""
 
+import json
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
@@ -7,6 +8,7 @@ from typing import Final
 
 from borealis_engine.contract import names
 from borealis_engine.contract.engines import DEFAULT_ENGINE, ENGINES
+from borealis_engine.contract.formats import parse_value
 from borealis_engine.contract.serverless import PAUSE, UNIT_BYTES, PauseOrder
 from borealis_engine.contract.status import BacktrackRequest, DatabaseSpec, PromotionRequest, ResyncRequest, Turn
 from borealis_engine.contract.switchover import HOST_PATTERNS, ResignationRequest
@@ -104,9 +106,15 @@ async def depart(instance: Instance, body: bytes) -> Reply:
 
 
 async def set_turn(instance: Instance, body: bytes) -> Reply:
-    """Handle the request that sets whether and when a reader may start a failover without the operator."""
+    """Handle the request that sets whether and when a reader may start a failover without the operator.
+
+    An operator of release 0.4.0 does not know `endpoint_moved`. Because the status has that field, it sends the turn in
+    each pass outside a failover, after it has written the endpoints. So its request is itself the confirmation.
+    """
+    succession = instance.succession
     try:
-        instance.succession.set_turn(Turn.from_json(body))
+        fields = {"endpoint_moved": succession.endpoint.former_epoch, **json.loads(body)}
+        succession.set_turn(parse_value(Turn, fields))
     except (TypeError, ValueError) as error:
         return Reply(status=400, body={"error": str(error)})
     return Reply(status=200)

@@ -9,6 +9,7 @@ import os
 import signal
 import ssl
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -53,6 +54,7 @@ class Agent:
         self.address = nodes.address(101 + number)
         self.log_path = directory / f"{self.name}.log"
         self.process: Program | None = None
+        self.moves_endpoint = True  # a former writer gets the confirmation whenever its status is read
 
     async def start(self, extra: Mapping[str, str] | None = None) -> None:
         """Start the process with the `extra` environment variables, without waiting for it to become ready."""
@@ -207,7 +209,10 @@ class Agent:
 
     async def _read_status(self, session: aiohttp.ClientSession) -> InstanceStatus:
         async with session.get(self._url(names.STATUS), ssl=self._tls()) as reply:
-            return InstanceStatus.from_json(await reply.read())
+            status = InstanceStatus.from_json(await reply.read())
+        if self.moves_endpoint and status.turn and status.former_epoch not in (0, status.turn.endpoint_moved):
+            await self.put(names.TURN, replace(status.turn, endpoint_moved=status.former_epoch).to_json())
+        return status
 
     def _session(self, seconds: float = 10.0) -> aiohttp.ClientSession:
         return aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=seconds))

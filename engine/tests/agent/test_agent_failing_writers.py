@@ -15,6 +15,7 @@ from borealis_engine.contract.status import BacktrackRequest, BacktrackStage, Ro
 from borealis_engine.contract.volume import Lsn, Pin
 from borealis_engine.engines.mysql.sql.schema import STATE
 from borealis_engine.engines.mysql.sql.session import Sessions
+from borealis_engine.instance.agent.writer_endpoint import REFUSING
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import Agent, ask, read_lsn
 from borealis_engine.testing.dialect import DIALECTS
@@ -84,6 +85,28 @@ async def test_the_readers_leave_the_attempts_to_instances_that_have_failed_and_
     await ask(writer, SPEC, "insert into t values (2)")
 
 
+async def test_a_former_writer_takes_the_turn_of_an_operator_of_the_last_release_as_its_confirmation(agents):
+    writer, successor, _ = agents
+    writer.moves_endpoint = False
+    old_turn = json.dumps({"allowed": False, "tier": 0, "place": 0, "last_of_tier": 0, "places": 0})
+    await writer.start()
+    await writer.lead(SPEC)
+    assert await writer.put(names.TURN, old_turn) == 200
+    await successor.start()
+    await successor.ready(Role.READER)
+    await writer.kill()
+    await successor.take_over()
+    await writer.start()
+    status = await writer.until(lambda it: it.message == REFUSING)
+    assert (status.ready, (await writer.probe("/readyz"))[0]) == (False, 503)
+    with pytest.raises(Exception, match="starting up"):
+        await ask(writer, SPEC, "select 1")
+    assert json.loads(status.turn.to_json()) != json.loads(old_turn), "that operator would not send the turn again"
+    assert await writer.put(names.TURN, old_turn) == 200
+    await writer.ready(Role.READER)
+    assert await ask(writer, SPEC, "select 1") == [(1,)]
+
+
 async def crash(writer):
     """End the server as a fault of its own would."""
     if writer.dialect is DIALECTS[MYSQL.name]:
@@ -109,6 +132,7 @@ async def test_a_writer_that_has_crashed_twice_postpones_its_optional_tasks(agen
         await crash(writer)
         status = await writer.until(lambda it, count=count: it.failure and it.failure.count == count)
         assert "signal 6" in status.failure.error
+        assert ["signal 6" in loss.error for loss in status.losses] == [True] * count
         await writer.take_over()
 
     declared = replace(SPEC, digest="more", databases=(DeclaredDatabase(name="later", digest="later"),))

@@ -8,6 +8,7 @@ import pytest
 from borealis_engine.contract import names
 from borealis_engine.contract.encryption import KeyState
 from borealis_engine.contract.status import DatabaseSpec, Role
+from borealis_engine.instance.agent.writer_endpoint import KEPT
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import Agent, ask
 from borealis_engine.testing.vault import run_vault
@@ -69,7 +70,7 @@ async def test_a_silent_kms_stops_nothing_and_a_retired_key_stops_all_until_it_i
     for agent in (reader, materializer):
         assert await agent.ended() == 1
         assert not agent.server_pids()
-        assert not [path for path in (folder / f"data-{agent.number}").rglob("*") if path.is_file()]
+        assert {path.name for path in (folder / f"data-{agent.number}").rglob("*") if path.is_file()} <= {KEPT}
     await reader.start(variables)
     refused = await reader.until(lambda status: status.key.state is KeyState.REFUSED)
     assert refused.message.startswith("spec.kmsKeyId vault://transit/shop: Vault says")

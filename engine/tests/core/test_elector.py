@@ -108,6 +108,13 @@ def test_a_reader_that_has_stood_in_vain_comes_after_all_others() -> None:
     assert watch.run(60, lambda *_: False) == 4.75 + 0.5 + FIRST.places
 
 
+def test_a_reader_that_was_promoted_keeps_its_turn() -> None:
+    watch = Watch()
+    assert watch.run(60, lambda *_: False) == 4.5
+    watch.core.note_promotion()
+    assert watch.run(60, lambda *_: False) == 4.75 + 0.5
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("script", UNATTENDED)
 def test_further_schedules_keep_the_rules(script: str) -> None:

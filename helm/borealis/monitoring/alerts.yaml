@@ -39,11 +39,14 @@ groups:
           description: A stop or a start has taken more than 15 minutes.
           runbook_url: RUNBOOKS/BorealisStopOrStartStuck.md
       - alert: BorealisFailoversOften
-        expr: increase(borealis_operator_cluster_failovers_total[1h]) > 3
+        expr: >-
+          increase(borealis_operator_cluster_failovers_total[1h]) > 3
+          or on (dbcluster_namespace, dbcluster)
+          min by (dbcluster_namespace, dbcluster) (borealis_operator_cluster_condition{condition="WriterStable"}) == 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} fails over repeatedly"
-          description: "{{ $value | humanize }} failovers within an hour."
+          summary: "{{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} fails over repeatedly, or for lack of memory"
+          description: The writer has changed more than three times within an hour, or condition WriterStable is False.
           runbook_url: RUNBOOKS/BorealisFailoversOften.md
       - alert: BorealisReadersMissing
         expr: >-

@@ -58,6 +58,11 @@ spec:
             {{- end }}
           ports:
             - {name: probe, containerPort: 7402}
+          startupProbe:
+            httpGet: {path: /healthz, port: probe}
+            periodSeconds: 1
+            timeoutSeconds: 5
+            failureThreshold: 1800
           livenessProbe:
             httpGet: {path: /healthz, port: probe}
             periodSeconds: 10

@@ -305,6 +305,7 @@ def essence(status: PodStatus | None) -> tuple[object, ...]:
             status.ready,
             status.backtrack,
             status.failure,
+            status.losses,
             status.suspended,
             status.holds_clients,
             copy,

@@ -8,10 +8,11 @@ import asyncio
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from math import inf
 from pathlib import Path
 from typing import Final
 
-from borealis_engine.contract.failures import WriterFailure, choose_pause
+from borealis_engine.contract.failures import SPARING_S, WriterFailure, choose_pause
 from borealis_engine.contract.formats import JsonValue
 from borealis_engine.contract.status import Turn
 from borealis_engine.instance.agent.kept_settings import keep_value, read_kept_value
@@ -20,6 +21,7 @@ from borealis_engine.volume.client.errors import Cause
 
 KEPT: Final = "failures.json"
 LASTING_S: Final = 30.0
+PROMOTED_S: Final = 2.0  # a leader that is alive this long after its first log has completed its promotion
 SUSPENSION_S: Final = 60.0  # how long optional tasks are suspended; doubles with each further failure
 LONGEST_SUSPENSION_S: Final = 3600.0
 SUSPENDING_FAILURES: Final = 2
@@ -28,7 +30,7 @@ RETURN_S: Final = 8.0  # time for a failed writer to come back as a reader
 SPARE_S: Final = 30.0  # time for that instance to try again, before a healthy reader is put at risk
 STEP_S: Final = 2.0  # delay between the attempts of successive readers
 LONGEST: Final = 600  # maximum length of an error text
-_PLANNED: Final = (Cause.RESIGNED, Cause.STOPPED, Cause.BACKTRACK, Cause.PAUSED)
+PLANNED: Final = (Cause.RESIGNED, Cause.STOPPED, Cause.BACKTRACK, Cause.PAUSED)
 _TAKEN_AWAY: Final = (Cause.FENCED, Cause.LEASE_LOST)
 
 
@@ -79,10 +81,9 @@ class OwnFailures:
         record = replace(self._record, on_trial=0)
         if served and cause is Cause.SERVER_DIED and not crashed:
             record = replace(record, kills=record.kills + 1)
-        elif cause not in _PLANNED and (served or cause not in _TAKEN_AWAY):
+        elif cause not in PLANNED and (served or cause not in _TAKEN_AWAY):
             count = record.last.count + 1 if record.last else 1
-            text = " ".join(error.split())[:LONGEST]
-            last = WriterFailure(count=count, epoch=epoch, at=time.time(), error=text, served=served)
+            last = WriterFailure(count=count, epoch=epoch, at=time.time(), error=abridge_error(error), served=served)
             record = replace(record, last=last)
         self._keep(record)
 
@@ -94,6 +95,11 @@ class OwnFailures:
         if record != self._record:
             self._record = record
             keep_value(self._file, record)
+
+
+def abridge_error(error: str) -> str:
+    """Return an error text as one line that fits into a status."""
+    return " ".join(error.split())[:LONGEST]
 
 
 async def outlast_failures(failures: OwnFailures, optional: OptionalTasks, on_change: Callable[[], None]) -> None:
@@ -109,8 +115,17 @@ async def outlast_failures(failures: OwnFailures, optional: OptionalTasks, on_ch
     on_change()
 
 
+def choose_turn(turn: Turn, *, followed: int, lost: int) -> Turn:
+    """Return a reader's turn. From the second loss on, a writer that was lost earlier has the first one.
+
+    That turn is normally free: its owner has become the writer since, or an operator has assigned the same order.
+    The epochs `followed` and `lost` are as for `EpochWatch.must_wait`.
+    """
+    return replace(turn, place=0, last_of_tier=0) if 0 < lost < followed else turn
+
+
 class EpochWatch:
-    """Detects repeatedly failing promotions from the epoch numbers, and delays this reader's candidacy. Pure.
+    """Detects failing promotions and lost writers from the epoch numbers, and delays this reader's candidacy. Pure.
 
     `now` is in seconds of a monotonic clock.
     """
@@ -118,8 +133,9 @@ class EpochWatch:
     def __init__(self) -> None:
         self._newest = 0  # the highest epoch that is known to be promised
         self._newest_at = 0.0
-        self._settled = 0  # the value of `_newest` when a leader was last stable, or when the watch began
+        self._settled = 0  # the value of `_newest` when a promotion last succeeded, or when the watch began
         self._leader = (0, 0.0)  # the epoch of the most recently seen leader, and when it was first seen
+        self._changed_at = -inf  # when a leader last followed on another one
 
     def note_epoch(self, epoch: int, now: float) -> None:
         """Record an epoch that the members have promised to a candidate."""
@@ -134,23 +150,28 @@ class EpochWatch:
         Call this only for an epoch in which log was written.
         """
         self.note_epoch(epoch, now)
-        if epoch != self._leader[0]:
+        known, since = self._leader
+        if epoch != known:
+            since = now
             self._leader = (epoch, now)
-        has_lasted = now - self._leader[1] >= LASTING_S
-        if has_lasted:
+            self._changed_at = now if known else -inf
+        if now - since >= PROMOTED_S:
             self._settled = self._newest
-        return has_lasted
+        return now - since >= LASTING_S
 
-    def must_wait(self, turn: Turn, own: WriterFailure | None, *, followed: int, now: float) -> bool:
+    def must_wait(self, turn: Turn, own: WriterFailure | None, *, followed: int, now: float, lost: int = 0) -> bool:
         """Return whether this reader must still back off before it tries to become the writer.
 
         `turn` is its place in the failover order, `own` its last failure as the writer, and `followed` the last epoch
-        in which log was written.
+        in which log was written. `lost` is the last epoch in which it was recently lost as the writer, or 0.
         """
-        return now - self._newest_at < self._choose_wait(turn, own, followed)
+        is_spared = not lost and own is None and turn.has_successor
+        if is_spared and now - self._changed_at < SPARING_S:
+            return True
+        return now - self._newest_at < self._choose_wait(turn, own, followed, lost)
 
-    def _choose_wait(self, turn: Turn, own: WriterFailure | None, followed: int) -> float:
-        total = self._newest - min(self._settled, followed)
+    def _choose_wait(self, turn: Turn, own: WriterFailure | None, followed: int, lost: int) -> float:
+        total = self._newest - min(max(self._settled, lost), followed)
         if own is not None and own.epoch < self._newest:
             own = None  # another instance has tried since
         if own is not None and not (own.yields(total=total) and turn.has_successor):

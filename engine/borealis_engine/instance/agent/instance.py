@@ -30,6 +30,7 @@ from borealis_engine.instance.agent.attachment import OTHER_VERSION_S, Attachmen
 from borealis_engine.instance.agent.failures import outlast_failures
 from borealis_engine.instance.agent.keepers import Keepers
 from borealis_engine.instance.agent.libraries import Libraries
+from borealis_engine.instance.agent.losses import OwnLosses
 from borealis_engine.instance.agent.optional_tasks import OptionalTasks
 from borealis_engine.instance.agent.password_watch import PasswordWatch
 from borealis_engine.instance.agent.provision import Provision
@@ -48,6 +49,7 @@ from borealis_engine.instance.agent.travel.first_attempts import FirstAttempts
 from borealis_engine.instance.agent.travel.origin import OpenOrigin
 from borealis_engine.instance.agent.travel.resync import Resync, find_resync_blocker
 from borealis_engine.instance.agent.upgrade.departure import Departure
+from borealis_engine.instance.agent.writer_endpoint import REFUSING
 from borealis_engine.instance.sql_engine.engine import SqlEngine
 from borealis_engine.instance.sql_engine.setup import InstanceSetup
 from borealis_engine.service.host.errors import OtherVersion, PromotionFailed, StandbyClosed, WritingUnsafe
@@ -65,8 +67,8 @@ log = logging.getLogger(__name__)
 DRAIN_S: Final = 2.0  # how long a reader keeps serving after SIGTERM, until the endpoints stop sending it clients
 # How long a writer keeps serving after SIGTERM, to allow a switchover. A forced deletion leaves 2 s until SIGKILL.
 SWITCHOVER_S: Final = 1.0
-# How long a former writer refuses connections, while the writer endpoint may still point to it. A missing
-# address would not answer at all, and a new replica would accept clients that then cannot write.
+# How long a former writer neither exits nor starts a server, while the writer endpoint may still point to it. A closed
+# port makes clients try again at once, whereas a missing address would not answer at all.
 LINGER_S: Final = 2.0
 RESTORE_S: Final = 5.0  # seconds until the source is read again after an error
 WRITE_PROTECTION: Final = {"BOREALIS_WRITE_PROTECTED": "1"}  # for the server's preloaded library
@@ -106,8 +108,16 @@ class Instance:
         )
         self._state = self.attachment.state
         images = self.attachment.images
+        self._losses = OwnLosses(setup.run, engine.hide_literals)
+        self.attachment.counters.load.on_sample = self._losses.note_sample
         self.succession = Succession(
-            self.attachment, members, setup, lease=identity.lease, stand=self.want_promotion, on_change=on_change
+            self.attachment,
+            members,
+            setup,
+            self._losses,
+            lease=identity.lease,
+            stand=self.want_promotion,
+            on_change=on_change,
         )
         self._failures = self.succession.failures
         self._optional = OptionalTasks(on_change)
@@ -127,7 +137,7 @@ class Instance:
         self._borrower = Borrower(members, images, setup.data, on_change)
         self._first = FirstAttempts(open_origin, engine, setup, members, self.attachment, zone=identity.zone)
         self._libraries = Libraries(engine, setup.run)
-        self._state.admit_clients = self._libraries.admit_clients
+        self._state.set_refusal = self._libraries.set_refusal
         self.auto_pause: AutoPause | None = None  # set before `run` in a serverless cluster
         self._role: InstanceRole = Reading()
         self._wanted = asyncio.Event()  # a promotion is requested; cleared when it ends, and with the incarnation
@@ -159,6 +169,7 @@ class Instance:
         epoch, durable = self.where
         status = self.attachment.status
         unable = f"is refused: {self._unsafe}" if self._unsafe else self.succession.find_promotion_problem()
+        is_refusing = self._state.fit and self._state.refuses_clients and not self._state.paused
         status = replace(
             status,
             epoch=epoch,
@@ -174,6 +185,9 @@ class Instance:
             faults={**status.faults, **({WRITING: unable} if unable else {})},
             fetch_error=status.fetch_error or self._borrower.problem,
             failure=self._failures.last,
+            losses=self._losses.publish(with_statements=self.attachment.counters.load.is_public()),
+            former_epoch=self.succession.endpoint.former_epoch,
+            message=status.message or (REFUSING if is_refusing else ""),
             suspended=self._optional.is_suspended,
             backtrack=self._backtracker.status,
             resync=self._resync.status,
@@ -361,8 +375,11 @@ class Instance:
         wrote = isinstance(self._role, Writing)
         if wrote:
             attachment.counters.leaderships_ended[cause] += 1
+        self._losses.note_end(reason, Cause.RESIGNED if self._members.config.is_secondary else cause)
         await attachment.halt(reason)
         crash = attachment.replica.server.crash_report if attachment.replica else ""
+        if crash and self._leadership is not None:
+            self._losses.note_crash(self._leadership.epoch, crash)
         self._failures.note_end(f"{reason}: {crash}" if crash else reason, cause, served=wrote, crashed=bool(crash))
         if self._leadership is not None:
             await self._leadership.aclose(resign=True)
@@ -389,7 +406,8 @@ class Instance:
         start_replica_tasks(
             self.attachment, replica, self._engine, self._members, active, fill_delay_s=self.departure.cutover_left_s
         )
-        self.attachment.accompany(self.succession.watch_writer())
+        admission = self.succession.endpoint.admit_after_move(self.attachment.serving, self._libraries.count_refused)
+        self.attachment.accompany(self.succession.watch_writer(), admission)
         return replica
 
     async def _launch(self, replica: Replica) -> None:
@@ -484,6 +502,7 @@ class Instance:
         if predecessor and (closing := self._libraries.closing) is not None:
             self.attachment.accompany(close_relayed_sessions(writer, closing, predecessor, self._identity.tls))
         counters.promotions += 1
+        self.succession.note_promotion(elected.epoch)
         record_takeover(self._setup.logs, elected.history, copied=self._first.has_source)
         self._role = Writing(leadership=leadership, writer=writer, keepers=keepers, promoted=promoted)
         self._state.become(Role.WRITER, "", ready=True)

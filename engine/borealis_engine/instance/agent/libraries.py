@@ -8,7 +8,7 @@ from borealis_engine.instance import preload
 from borealis_engine.instance.images.lazy.missing_pages import is_available
 from borealis_engine.instance.sql_engine.engine import SqlEngine
 from borealis_engine.service.host.shared_closing import SharedClosing
-from borealis_engine.service.host.shared_lease import SharedLease
+from borealis_engine.service.host.shared_lease import ClientRefusal, SharedLease
 from borealis_engine.service.host.shared_pressure import SharedPressure
 from borealis_engine.volume import fastpath
 from borealis_engine.volume.client.log.leadership import Leadership
@@ -38,7 +38,7 @@ class Libraries:
         """
         if not is_available():
             return {}
-        self._lease = SharedLease(self._folder, is_starting=True)
+        self._lease = SharedLease(self._folder, refusal=ClientRefusal.STARTING)
         self.pressure = SharedPressure(self._folder)
         self.closing = SharedClosing(self._folder)
         return {**self._lease.environment, **self.closing.environment, **self.pressure.environment}
@@ -54,10 +54,14 @@ class Libraries:
         if self.missing:
             log.warning("running without native libraries %s: see condition TasksRunning", ", ".join(self.missing))
 
-    def admit_clients(self) -> None:
-        """Let clients connect to the present server. It refuses them until this call."""
+    def set_refusal(self, refusal: ClientRefusal) -> None:
+        """Make the present server admit or refuse new clients. It refuses them until the first call."""
         if self._lease is not None:
-            self._lease.admit_clients()
+            self._lease.set_refusal(refusal)
+
+    def count_refused(self) -> int:
+        """Return how many clients the present server has refused."""
+        return self._lease.refused if self._lease else 0
 
     def share_lease(self, leadership: Leadership) -> bool:
         """Publish the writer's lease to the server, which then replies to clients only until the lease expires.

@@ -10,6 +10,7 @@ from typing import Final
 
 from borealis_engine.contract.progress import ProgressText
 from borealis_engine.contract.status import Role
+from borealis_engine.service.host.shared_lease import ClientRefusal
 
 log = logging.getLogger(__name__)
 REPORT_S: Final = 0.5  # minimum interval between progress updates while attaching
@@ -29,21 +30,28 @@ class RoleState:
         self.served = False  # this incarnation did useful work, so the next one starts without a backoff
         self.draining = False  # SIGTERM was received; never reset
         self.paused = False  # the agent holds new connections until its server can serve them
-        self.admit_clients: Callable[[], None] = lambda: None  # called before the status says that the instance is fit
+        self.has_endpoint = False  # the writer endpoint may lead to this instance
+        self.set_refusal: Callable[[ClientRefusal], None] = lambda _: None  # called before the status changes
         self._on_change = on_change
         self._on_ready = on_ready
         self._progress = ProgressText(0.0)  # of the current step
         self._reported_at = 0.0  # when the progress was last reported
 
     @property
+    def refuses_clients(self) -> bool:
+        """Return whether the instance is a former writer that clients of the writer endpoint may still reach."""
+        return self.has_endpoint and self.role is not Role.WRITER
+
+    @property
     def ready(self) -> bool:
         """Return whether the instance is ready for new clients."""
-        return self.fit and not self.draining
+        return self.fit and self.takes_connections
 
     @property
     def takes_connections(self) -> bool:
         """Return whether Kubernetes is to send clients here."""
-        return (self.fit or self.paused) and not self.draining
+        admits = self.fit and not self.refuses_clients
+        return (admits or self.paused) and not self.draining
 
     def become(self, role: Role, message: str, *, ready: bool = False) -> None:
         """Enter a role, or stay in it with another message or readiness."""
@@ -54,9 +62,19 @@ class RoleState:
         self.message = message
         if ready:
             self.served = True
-            self.admit_clients()
+            self._update_refusal()
             self._on_ready()
         self._on_change()
+
+    def set_endpoint(self, *, leads_here: bool) -> None:
+        """Record whether the writer endpoint may lead to this instance."""
+        self.has_endpoint = leads_here
+        if self.fit:
+            self._update_refusal()
+        self._on_change()
+
+    def _update_refusal(self) -> None:
+        self.set_refusal(ClientRefusal.FORMER_WRITER if self.refuses_clients else ClientRefusal.NONE)
 
     def begin_incarnation(self) -> None:
         """Reset `served`, the flag that the current server has done useful work, before a new server starts."""

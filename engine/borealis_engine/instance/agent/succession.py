@@ -15,10 +15,12 @@ from typing import Final
 from borealis_engine.contract.status import Role, Turn, Vacancy
 from borealis_engine.contract.volume import Member, MemberId
 from borealis_engine.instance.agent.attachment import WRITER_MIB, Attachment
-from borealis_engine.instance.agent.failures import EpochWatch, OwnFailures
+from borealis_engine.instance.agent.failures import EpochWatch, OwnFailures, choose_turn
 from borealis_engine.instance.agent.kept_settings import keep_value, read_kept_value
 from borealis_engine.instance.agent.long_watch import LongWatch
+from borealis_engine.instance.agent.losses import OwnLosses
 from borealis_engine.instance.agent.reading import UNDECIDED
+from borealis_engine.instance.agent.writer_endpoint import WriterEndpoint
 from borealis_engine.instance.sql_engine.setup import InstanceSetup
 from borealis_engine.service.grid import sleep_on_grid
 from borealis_engine.service.rest import stir
@@ -41,6 +43,7 @@ class Succession:
         attachment: Attachment,
         members: Members,
         setup: InstanceSetup,
+        losses: OwnLosses,
         *,
         lease: float,
         stand: Callable[[], bool],
@@ -58,6 +61,9 @@ class Succession:
         self._on_change = on_change
         self._elector = Elector(lease=lease, now=time.monotonic())
         self.failures = OwnFailures(setup.run)
+        self.endpoint = WriterEndpoint(setup, attachment.state)
+        self.endpoint.confirm_move(self.turn.endpoint_moved)
+        self._losses = losses
         self._epochs = EpochWatch()
         self._connections = Connections(members)
         self._asking: dict[MemberId, asyncio.Task[None]] = {}  # at most one pending pre-vote per member
@@ -66,6 +72,7 @@ class Succession:
     def set_turn(self, turn: Turn) -> None:
         """Apply and save the operator's decision on whether, and in which order, this reader may campaign."""
         self.turn = turn
+        self.endpoint.confirm_move(turn.endpoint_moved)
         self.keep_turn()
         self._on_change()
 
@@ -76,6 +83,12 @@ class Succession:
         """
         regions = self._members.config.regions
         keep_value(self._kept, Turn() if regions and regions.peers else self.turn)
+
+    def note_promotion(self, epoch: int) -> None:
+        """Record that this instance is the writer of `epoch`, before its status says so."""
+        self.endpoint.note_promotion(epoch)
+        self._losses.note_promotion(epoch)
+        self._elector.note_promotion()
 
     def find_promotion_problem(self) -> str:
         """Return why this reader would probably fail as the writer (a nearly full disk), or an empty string.
@@ -141,7 +154,7 @@ class Succession:
         replica = self._attachment.replica
         progress = self._attachment.following.progress
         sound = replica is not None and not (replica.records.gone or progress.error or progress.differing)
-        is_current = state.ready or (state.message == UNDECIDED and not state.draining)
+        is_current = (state.fit or state.message == UNDECIDED) and not state.draining
         return self.turn.allowed and state.role is Role.READER and is_current and not state.paused and sound
 
     def _ask(self, wanted: Iterable[MemberId], question: PreVote = NOBODY) -> None:
@@ -164,10 +177,12 @@ class Succession:
             stir()
         self._note_reply(reply)
         followed = self._find_followed()
-        if self._epochs.must_wait(self.turn, self.failures.last, followed=followed, now=time.monotonic()):
+        lost = max((loss.epoch for loss in self._losses.recent), default=0)
+        if self._epochs.must_wait(self.turn, self.failures.last, followed=followed, lost=lost, now=time.monotonic()):
             return
+        turn = choose_turn(self.turn, followed=followed, lost=lost)
         lag_s = self._attachment.following.lag_seconds or 0.0
-        stand = self._elector.decide(self.turn, lag_s=lag_s, unhealthy=bool(self.find_promotion_problem()))
+        stand = self._elector.decide(turn, lag_s=lag_s, unhealthy=bool(self.find_promotion_problem()))
         if stand is not None and self._stand():
             self._record_candidacy(stand)
 

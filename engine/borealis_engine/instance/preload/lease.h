@@ -3,8 +3,11 @@
 #define BOREALIS_LEASE_H
 #include "preload.h"
 
+enum refusal { NO_REFUSAL, STARTING, FORMER_WRITER };
+
 #pragma GCC visibility push(hidden)
 int lease_passed(void); /* whether this instance is a writer that may have a successor by now */
-int is_starting(void);  /* whether it has yet to catch up with the volume, and so must refuse clients */
+enum refusal judge_client(void); /* why a new client must be refused. It is then counted */
+#define is_starting judge_client
 #pragma GCC visibility pop
 #endif

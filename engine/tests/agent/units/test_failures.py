@@ -3,11 +3,11 @@
 from dataclasses import replace
 
 import pytest
-from borealis_engine.contract.failures import WriterFailure, choose_pause
+from borealis_engine.contract.failures import SPARING_S, WriterFailure, choose_pause
 from borealis_engine.contract.status import Turn
 from borealis_engine.engines.postgres.serverlog import CrashReport
 from borealis_engine.instance.agent import failures
-from borealis_engine.instance.agent.failures import EpochWatch, OwnFailures
+from borealis_engine.instance.agent.failures import EpochWatch, OwnFailures, choose_turn
 from borealis_engine.volume.client.errors import Cause
 
 FIRST = Turn(allowed=True, places=3)
@@ -79,6 +79,37 @@ def test_after_further_ones_the_last_candidate_comes_long_before_all_others(coun
     epoch = 3 + count
     assert measure_wait(FIRST, promised=epoch, followed=2, own=failed(count, epoch)) == choose_pause(count)
     assert measure_wait(FORMER_WRITER, promised=epoch, followed=2) >= choose_pause(count) + failures.SPARE_S
+
+
+def watch_failover(epoch):
+    """Return a watch that has seen the writer of `epoch` take over at the time 100, and serve."""
+    watch = EpochWatch()
+    watch.note_leader(2, 0.0)
+    watch.note_leader(epoch, 100.0)
+    watch.note_leader(epoch, 100.0 + failures.PROMOTED_S)
+    return watch
+
+
+@pytest.mark.parametrize("epoch", [3, 4, 9])
+def test_a_promotion_that_has_succeeded_delays_no_failover_however_many_epochs_it_took(epoch):
+    assert not watch_failover(epoch).must_wait(FIRST, None, followed=epoch, now=124.0)
+
+
+def test_a_reader_gives_a_lost_writer_some_seconds_to_come_back():
+    watch = watch_failover(3)
+    assert watch.must_wait(FIRST, None, followed=3, now=105.0)
+    assert not watch.must_wait(FIRST, None, followed=3, now=100.0 + SPARING_S)
+    assert not watch.must_wait(FORMER_WRITER, None, followed=3, lost=2, now=105.0)
+
+
+def test_a_writer_that_was_killed_at_once_knows_that_its_promotion_has_not_failed():
+    watch = watch_failover(3)
+    watch.note_leader(6, 110.0)
+    assert not watch.must_wait(FIRST, None, followed=6, lost=6, now=111.0)
+
+
+def test_from_the_second_loss_on_the_first_lost_writer_has_the_first_turn():
+    assert [choose_turn(FORMER_WRITER, followed=3, lost=lost).place for lost in (0, 2, 3)] == [2, 0, 2]
 
 
 def test_a_writer_that_lasts_ends_the_caution():

@@ -17,3 +17,12 @@ def read_variable(pod: Raw, name: str) -> str:
     """Return an environment variable of the pod's Borealis container; empty if it is not set."""
     variables = own_container(pod).get("env") or ()
     return next((str(each.get("value", "")) for each in variables if each["name"] == name), "")
+
+
+def read_termination(pod: Raw) -> Raw:
+    """Return how the pod's Borealis container last terminated; empty if it never has."""
+    name = own_container(pod).get("name")
+    for status in section(pod, "status").get("containerStatuses") or ():
+        if status.get("name") == name:
+            return section(status, "state", "terminated") or section(status, "lastState", "terminated")
+    return {}

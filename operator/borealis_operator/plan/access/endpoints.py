@@ -125,6 +125,12 @@ def endpoint_steps(facts: Facts, *, leaving: Collection[str]) -> Iterator[Action
         yield from _write_slice(facts, name, members, like=writer.addresses)
 
 
+def is_in_writer_endpoint(facts: Facts, pod: Pod) -> bool:
+    """Return whether the writer's EndpointSlice, as this pass has read it, has the pod's address."""
+    live = _read_endpoint(facts, writer_service(facts.cluster.name))
+    return live is not None and pod.ip in live.addresses
+
+
 def _write_slice(facts: Facts, name: str, wanted: Endpoint, *, like: Sequence[str] = ()) -> Iterator[Action]:
     """Create or update the EndpointSlice of Service `name`, so that it lists the addresses in `wanted`.
 

@@ -20,6 +20,7 @@ from borealis_operator.plan.instances.copies import COPIES_EQUAL, NOT_COMPARED, 
 from borealis_operator.plan.instances.log_export import AUDIT_READY, EXPORT_PENDING, LOGS_EXPORTED
 from borealis_operator.plan.instances.report import PAGES_AVAILABLE, WRITES_UNTHROTTLED
 from borealis_operator.plan.instances.slots import SLOTS_HEALTHY
+from borealis_operator.plan.instances.writer_losses import WRITER_STABLE
 from borealis_operator.plan.lifecycle.deletion import HOLDS
 from borealis_operator.plan.restarts import UPGRADE_HEALTHY
 from borealis_operator.plan.retention.report import DELETION_SCHEDULED
@@ -28,6 +29,7 @@ GOOD: Final[Mapping[str, str]] = {
     "PodsRunning": "True",
     COMPATIBLE: "True",
     UPGRADE_HEALTHY: "True",
+    WRITER_STABLE: "True",
     TASKS_RUNNING: "True",
     CACHE_SUFFICIENT: "True",
     WRITES_UNTHROTTLED: "True",

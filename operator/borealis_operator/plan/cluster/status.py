@@ -57,6 +57,7 @@ from borealis_operator.plan.instances.report import (
 from borealis_operator.plan.instances.settings import render_accepted
 from borealis_operator.plan.instances.slots import SLOTS_HEALTHY, render_slots
 from borealis_operator.plan.instances.switchover import SWITCHOVER_READY
+from borealis_operator.plan.instances.writer_losses import WRITER_STABLE, render_losses
 from borealis_operator.plan.lifecycle.deletion import clone_conditions, deletion_conditions, holding_snapshots
 from borealis_operator.plan.lifecycle.report import render_operation
 from borealis_operator.plan.lifecycle.stop import STOP, delay_conditions
@@ -86,12 +87,21 @@ from borealis_operator.render.secrets import service_host
 MOVING_EVERY_S: Final = 60.0  # refresh interval of fields that change with every commit, if nothing else changed
 SLOTS: Final = "replicationSlots"
 # The CRD of the last release drops these, and Helm upgrades no CRD
-RECENT_FIELDS: Final = ("architecture", "members", "engineImage", "pendingMaintenance", "instanceEndpoints", ACCEPTED)
+RECENT_FIELDS: Final = (
+    "architecture",
+    "members",
+    "engineImage",
+    "pendingMaintenance",
+    "instanceEndpoints",
+    "writerLosses",
+    ACCEPTED,
+)
 ORDER: Final = (  # of the conditions in the status: those that matter most to applications come first
     "Ready",
     STOP,
     PAUSE,
     WRITER_AVAILABLE,
+    WRITER_STABLE,
     SWITCHOVER_READY,
     ROLE,
     REPLICATION,
@@ -170,6 +180,7 @@ def render_status(a: Assessment, *, problem: OperatorError | None, activity: Act
         "writer": writer.name if writer else "",
         "materializer": next((pod.name for pod in facts.materializer_pods if not pod.terminating), ""),
         "epoch": max(cluster.status.epoch, epoch),
+        "writerLosses": render_losses(facts),
         **_render_readers(facts),
         "global": render_global(facts),
         "replication": render_replication(facts),

@@ -20,6 +20,7 @@ from borealis_operator.plan.instances.settings import parameters_condition
 from borealis_operator.plan.instances.slots import slot_conditions
 from borealis_operator.plan.instances.status import render_instance_status
 from borealis_operator.plan.instances.switchover import Postponement
+from borealis_operator.plan.instances.writer_losses import stability_conditions
 from borealis_operator.plan.lifecycle.failing_writers import FailingWriters, find_failing_writers
 from borealis_operator.plan.rollout.instances import rollout_condition, rollout_events
 from borealis_operator.plan.rollout.renewal import renewal_conditions, renewal_events
@@ -33,6 +34,7 @@ WRITES_UNTHROTTLED: Final = "WritesUnthrottled"
 def instance_conditions(a: InstancesAssessment) -> Iterator[Condition]:
     """Yield the DBCluster's conditions about its instances: writer, replicas, parameters, logins, backup and more."""
     yield _writer_condition(a)
+    yield from stability_conditions(a.facts)
     if isinstance(a.switchover, Postponement):
         yield a.switchover.condition
     yield _pages_condition(a.facts)

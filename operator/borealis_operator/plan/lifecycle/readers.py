@@ -8,8 +8,16 @@ from borealis_operator.plan.facts import Pod
 
 def is_sound_reader(pod: Pod) -> bool:
     """Return whether a pod is a ready reader that has not diverged and has no known problem that fails a promotion."""
-    is_unfit = pod.cannot_write or has_diverged(pod) or describe_missing_key(pod)
-    return pod.serves(Role.READER) and not pod.terminating and not is_unfit
+    return pod.serves(Role.READER) and is_sound_candidate(pod)
+
+
+def is_sound_candidate(pod: Pod) -> bool:
+    """Return whether a pod is a sound reader, or would be one if it did not refuse clients as a former writer."""
+    status = pod.instance_status
+    if status is None or status.role is not Role.READER or pod.terminating:
+        return False
+    is_current = status.ready or (status.former_epoch > 0 and not status.replay_stalled)
+    return is_current and not (pod.cannot_write or has_diverged(pod) or describe_missing_key(pod))
 
 
 def describe_missing_key(pod: Pod) -> str:

@@ -29,6 +29,7 @@ Ready                  T       T         T       F         F           F      F 
 Stopped                -       -         -       -         -           -      T       -       -
 Paused                 -       -         -       -         -           -      -       -       -
 WriterAvailable        T       F         F       F         F           F      -       F       F
+WriterStable           -       -         -       -         -           -      -       -       -
 SwitchoverReady        -       -         -       -         -           -      -       -       -
 GlobalRole             T       T         T       T         T           T      -       -       -
 GlobalReplication      T       T         T       T         T           F      -       -       -

@@ -36,6 +36,20 @@ async def test_turns_follow_the_tiers_without_a_restart_and_the_writer_is_last(r
     assert order(running) == [*before[:-1], heir, before[-1]]
 
 
+async def test_a_former_writer_gets_its_confirmation_only_after_a_pass_has_seen_the_endpoint_moved(
+    running: Stage,
+) -> None:
+    old = running.status["writer"]
+    before = turns(running)[old]
+    report(running, old, role=Role.ATTACHING, ready=False, former_epoch=7, holds_clients=True)
+    await running.reconciler.once(KEY)
+    report(running, old, holds_clients=False)
+    await running.reconciler.once(KEY)
+    assert (running.addresses(KEY.name), turns(running)[old]) == ([], before)
+    await running.reconciler.once(KEY)
+    assert (running.status["writer"], turns(running)[old]) == ("", replace(before, endpoint_moved=7))
+
+
 async def test_an_agent_of_the_last_release_gets_no_turn_and_holds_none_up(running: Stage) -> None:
     old, new = readers(running)
     report(running, old, turn=None)

@@ -36,6 +36,7 @@ class LoadHistory:
     def __init__(self) -> None:
         self.enabled = True
         self.is_public: Callable[[], bool] = lambda: False  # whether every client may read the statements
+        self.on_sample: Callable[[Sequence[ActiveSession]], None] = lambda _: None
         self._unrecorded = _Sums()
         self._steps: dict[int, _Sums] = {}  # by their number on the caller's clock; each has a sample
 
@@ -43,6 +44,7 @@ class LoadHistory:
         """Enable or disable sampling. Disabling it discards all samples."""
         self.enabled = on
         if not on:
+            self.on_sample(())
             self._steps.clear()
             self._unrecorded = _Sums()
 
@@ -50,6 +52,7 @@ class LoadHistory:
         """Count the sessions that are active at `now`, unless sampling was switched off meanwhile."""
         if not self.enabled:
             return
+        self.on_sample(sessions)
         number = int(now // STEP_S)
         if number not in self._steps:
             self._steps = {each: step for each, step in self._steps.items() if each > number - STEPS}

@@ -34,7 +34,7 @@ LEAST_GRACE_S: Final = POLL_S + 1.5 * TICK_S  # seconds: however short the lease
 STEP: Final = 1 / 4  # between two turns: longer than a poll, and than a campaign takes to get its promises
 BEHIND: Final = 1 / 4  # lag from which a reader lets the others of its tier go first
 UNHEALTHY_WAIT: Final = 5.0  # extra wait of an unhealthy reader, so that another instance (the old writer) can attach
-DEMOTION: Final = 15.0  # how long a reader goes last after its own campaign, because it may fail in the same way again
+DEMOTION: Final = 15.0  # how long a reader goes last after a failed campaign, because it may fail in the same way again
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -132,6 +132,10 @@ class Elector:
         self._vacant = None
         self._answers.clear()
         return Stand(silent_s=silent * self._lease if silent <= BUSY else None, waited_s=waited * self._lease)
+
+    def note_promotion(self) -> None:
+        """Record that this instance has become the writer, so that its last campaign does not delay its next one."""
+        self._stood = -DEMOTION
 
     def _place(self, turn: Turn, lag: float) -> float:
         """Return this reader's position in the order in which readers start elections after the writer has failed.
