@@ -3,16 +3,15 @@
 import asyncio
 from contextlib import AsyncExitStack, suppress
 
-import psycopg
 import pytest
 from borealis_engine.contract.status import Role
+from borealis_engine.engines.postgres.testing.lock_table import CREATE_LOCKABLE, render_filling
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import Agent, ask
 
 from .sources import SPEC
 
 pytestmark = [pytest.mark.postgres, pytest.mark.long]
-FILL_LOCKS = "select count(pg_advisory_lock(i)) from generate_series(1, 10000000) i"
 
 
 @pytest.fixture
@@ -54,10 +53,13 @@ async def test_with_all_connections_taken_and_a_prepared_transaction(pods, diale
 @pytest.mark.engine("postgresql")
 async def test_with_a_lock_table_that_a_client_of_the_reader_has_filled(pods):
     writer, reader = pods
+    await ask(writer, SPEC, CREATE_LOCKABLE)
+    created = (await writer.status()).durable_lsn
+    await reader.until(lambda status: status.replay_lsn >= created)
     async with await reader.connect(SPEC) as session:
-        with pytest.raises(psycopg.errors.OutOfMemory):
-            await session.execute(FILL_LOCKS)
+        await session.execute(f"begin; {render_filling()}")
         await fail_over(writer, reader)
+        await session.close()  # without a commit: the reader may have restarted
     await ask(reader, SPEC, "insert into t values (1)")
 
 
@@ -65,13 +67,7 @@ async def test_with_a_lock_table_that_a_client_of_the_reader_has_filled(pods):
 @pytest.mark.parametrize("spare", [30, 300])
 async def test_with_a_lock_table_that_a_prepared_transaction_has_filled(pods, spare):
     writer, reader = pods
-    async with await writer.connect(SPEC) as session:
-        with pytest.raises(psycopg.errors.OutOfMemory):
-            await session.execute(FILL_LOCKS)
-        [(places,)] = await (await session.execute("select count(*) from pg_lock_status()")).fetchall()
-        await session.execute("select pg_advisory_unlock_all()")
-        locks = f"select count(pg_advisory_xact_lock(i)) from generate_series(1, {places - spare}) i"
-        for statement in writer.dialect.prepare("p", locks):
-            await session.execute(statement)
+    [(places,)] = await ask(writer, SPEC, CREATE_LOCKABLE, render_filling(), "show test.locks")
+    await ask(writer, SPEC, *writer.dialect.prepare("p", render_filling(int(places) - spare)))
     await fail_over(writer, reader)
     await ask(reader, SPEC, "rollback prepared 'p'", "insert into t values (1)")

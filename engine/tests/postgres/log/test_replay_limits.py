@@ -14,6 +14,7 @@ from borealis_engine.engines.postgres.limits import MOST_SLOTS
 from borealis_engine.engines.postgres.settings import LIMITS, ORIGINS
 from borealis_engine.engines.postgres.sql.session import rows, session
 from borealis_engine.engines.postgres.testing import MemoryVolume, place
+from borealis_engine.engines.postgres.testing.lock_table import CREATE_LOCKABLE, render_filling
 from borealis_engine.engines.postgres.testing.writer import make_writer
 from borealis_engine.instance.agent.replica import Replica
 from borealis_engine.instance.agent.tuning import Tuning
@@ -25,12 +26,6 @@ from borealis_engine.volume.proto.image import Image
 from ..images.test_images import Attach, ignore, replayed, run
 
 pytestmark = [pytest.mark.postgres, pytest.mark.long]
-FILL_LOCK_TABLE = """
-    do $$ declare n int = 0; begin
-        loop perform pg_advisory_xact_lock(n); n = n + 1; end loop;
-    exception when out_of_memory then perform set_config('test.locks', n::text, false);
-    end $$
-"""
 
 
 @pytest.fixture(scope="module", params=["installed", "postgresql-18"])
@@ -75,7 +70,7 @@ async def test_every_server_replays_any_number_of_origins(attach: Attach, volume
 async def count_locks(replica: Replica) -> int:
     """Return how many locks fit into the lock table."""
     async with session(replica.server.sql_address) as connection:
-        await connection.execute(FILL_LOCK_TABLE)
+        await connection.execute(render_filling())
         [(count,)] = await rows(connection, "select current_setting('test.locks')")
     return int(str(count))
 
@@ -83,11 +78,13 @@ async def count_locks(replica: Replica) -> int:
 async def test_a_server_without_clients_holds_more_locks_than_a_writer_with_many_autovacuum_workers(
     attach: Attach, volume: MemoryVolume, binaries: Binaries
 ) -> None:
-    """Replay ends with FATAL if a lock of the writer does not fit. Advisory locks take the same room."""
+    """Replay ends with FATAL if a lock of the writer does not fit."""
     workers = "autovacuum_worker_slots" if binaries.major >= 18 else "autovacuum_max_workers"
     writer = await start_writer(attach, volume, {workers: "200"})
     standby = attach(2, has_clients=False)
     await standby.start(ignore)
+    await run(writer, CREATE_LOCKABLE)
+    await replayed(standby, volume.end)
     assert await count_locks(standby) > await count_locks(writer)
 
 

@@ -4,21 +4,16 @@
 #include <stdbool.h>
 
 #include "dba.h"
+#include "errors.h"
 #include "internals.h"
 #include "lease.h"
 
-#define FATAL 22 /* utils/elog.h */
 #define CANNOT_CONNECT_NOW (5 | 7 << 6 | ('P' - '0') << 12 | 0 << 18 | 3 << 24) /* MAKE_SQLSTATE of 57P03 */
 #define TOO_MANY_CONNECTIONS (5 | 3 << 6 | 3 << 12)                            /* and of 53300 */
 #define PRE_COMMIT 5 /* XACT_EVENT_PRE_COMMIT (access/xact.h) */
 #define RESERVED 3   /* postgres/settings.py */
 
 extern void (*ClientAuthentication_hook)(void *port, int status) __attribute__((weak));
-bool errstart(int level, const char *domain) __attribute__((weak));
-int errcode(int code) __attribute__((weak));
-int errmsg(const char *format, ...) __attribute__((weak));
-int errdetail(const char *format, ...) __attribute__((weak));
-void errfinish(const char *file, int line, const char *function) __attribute__((weak));
 extern int ReservedBackends __attribute__((weak));    /* superuser_reserved_connections; only PostgreSQL 15 has this name */
 bool HaveNFreeProcs(int count) __attribute__((weak)); /* and this signature */
 extern bool am_walsender __attribute__((weak));

@@ -8,7 +8,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#define ERROR 21                               /* utils/elog.h */
+#include "errors.h"
+
 #define NOT_IN_PREREQUISITE_STATE (5 | 5 << 6) /* MAKE_SQLSTATE of 55000 */
 #define LOGICAL 2                              /* WAL_LEVEL_LOGICAL (access/xlog.h) */
 #define TEMPORARY 2                            /* RS_TEMPORARY (replication/slot.h) */
@@ -20,11 +21,6 @@ struct slot_state { /* its beginning, as in slots/state_file.py */
 
 extern int wal_level __attribute__((weak));
 void EnsureLogicalDecodingEnabled(void) __attribute__((weak)); /* never called */
-bool errstart(int level, const char *domain) __attribute__((weak));
-int errcode(int code) __attribute__((weak));
-int errmsg(const char *format, ...) __attribute__((weak));
-int errhint(const char *format, ...) __attribute__((weak));
-void errfinish(const char *file, int line, const char *function) __attribute__((weak));
 
 static bool may_be_lasting(const char *path) {
   struct slot_state state;
