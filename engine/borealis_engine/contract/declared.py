@@ -16,6 +16,9 @@ NO_DATABASE: Final = (
     "spec.grants: there is no database {}; declare it with a Database, or correct the name: it is the one in SQL, "
     "which has _ where the name of a Database has -"
 )
+# How the writer's report begins if a database or role has existed for its object, and is not recreated
+RENAMED: Final = "spec.name: renamed with SQL: "
+DROPPED: Final = "spec.name: dropped with SQL: "
 
 
 class Access(StrEnum):
@@ -31,6 +34,7 @@ class DeclaredDatabase(JsonValue):
     """A declared database. The locales and the collation apply only when it is created."""
 
     name: str
+    uid: str = ""  # of its object; empty from an operator of 0.4.0
     digest: str = ""
     locale: str = ""
     icu_locale: str = ""
@@ -44,6 +48,7 @@ class DeclaredRole(JsonValue):
     """A declared login role."""
 
     name: str
+    uid: str = ""  # as for a database
     digest: str = ""
     password: str = field(default="", repr=False)
     connection_limit: int = 0  # 0: unlimited

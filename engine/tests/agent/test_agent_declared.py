@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 import pytest_asyncio
-from borealis_engine.contract.declared import Access, DeclaredDatabase, DeclaredRole
+from borealis_engine.contract.declared import DROPPED, RENAMED, Access, DeclaredDatabase, DeclaredRole
 from borealis_engine.contract.engines import MYSQL
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import ask
@@ -200,3 +200,45 @@ async def test_a_role_that_owns_something_is_not_dropped(writer, engine):
         await ask(writer, replace(SPEC, database_name="kept"), "revoke create on schema public from maker")
     assert await declare(writer, replace(role("maker"), drop=True)) == {}
     assert await is_denied(writer, login("maker", "kept"), "select 1")
+
+
+async def test_a_dropped_database_is_created_again_only_by_hand_or_for_a_new_object(writer):
+    database = DeclaredDatabase(name="gone", uid="first")
+    inside = replace(SPEC, database_name="gone")
+    assert await declare(writer, database) == {}
+    await ask(writer, SPEC, "drop database gone")
+    assert (await declare(writer, database))["gone"].startswith(DROPPED)
+    await ask(writer, SPEC, "create database gone")
+    assert await declare(writer, database) == {}
+    await ask(writer, SPEC, "drop database gone")
+    assert (await declare(writer, database))["gone"].startswith(DROPPED)
+    assert await declare(writer, replace(database, uid="second")) == {}
+    assert await ask(writer, inside, "select 1") == [(1,)]
+
+
+@pytest.mark.engine("postgresql")
+async def test_a_renamed_database_gets_no_twin(writer):
+    entries = DeclaredDatabase(name="shop-eu"), role("seller", **{"shop-eu": "owner"})
+    assert await declare(writer, *entries) == {}
+    await ask(writer, login("seller", "shop-eu"), "create table t as select 1")
+    await ask(writer, SPEC, 'alter database "shop-eu" rename to "Old shop"', 'alter database "Old shop" owner to app')
+    problem = (await declare(writer, *entries))["shop-eu"]
+    assert problem.startswith(RENAMED)
+    await ask(writer, SPEC, problem.split("`")[1])
+    assert await declare(writer, *entries) == {}
+    assert await ask(writer, login("seller", "shop-eu"), "table t") == [(1,)]
+
+
+async def test_a_renamed_role_gets_no_twin_and_a_dropped_one_is_recreated(writer, engine):
+    clerk = role("clerk", app="read")
+    assert await declare(writer, clerk) == {}
+    await ask(
+        writer, SPEC, "rename user clerk to chief" if engine == MYSQL.name else "alter role clerk rename to chief"
+    )
+    problem = (await declare(writer, clerk))["clerk"]
+    assert problem.startswith(RENAMED)
+    await ask(writer, SPEC, problem.split("`")[1])
+    assert await declare(writer, clerk) == {}
+    await ask(writer, SPEC, "drop user clerk")
+    assert await declare(writer, clerk) == {}
+    assert await ask(writer, login("clerk", "app"), "select 1") == [(1,)]

@@ -191,6 +191,23 @@ def test_four_mistakes_are_repaired_after_a_failover(shop):
 
 
 @on_both_engines()
+def test_a_dropped_declared_database_is_reported_after_a_failover_until_it_is_restored(shop):
+    def is_reported():
+        return any(each["type"] == "DeclaredObjectsPresent" for each in shop.local.status()["conditions"])
+
+    shop.run("database", "create", "shop", "stock")
+    table = shop.fill("stock")
+    wanted = shop.read(table, "stock")
+    shop.execute("drop database stock")
+    shop.fail_over()
+    shop.local.until(is_reported, "the drop is not reported")
+    assert "borealis database restore shop stock --to" in shop.local.borealis("status", "shop", "-o", "json")
+    shop.restore("database", "stock", *shop.find(("drop database", "stock")))
+    assert shop.read(table, "stock") == wanted
+    shop.local.until(lambda: not is_reported(), "the restored database is not noticed", seconds=120)
+
+
+@on_both_engines()
 def test_the_console_shows_the_sql_for_a_copy(shop):
     table = shop.fill()
     shop.execute(f"update {table} set note = ''")

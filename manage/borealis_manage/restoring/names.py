@@ -54,7 +54,7 @@ def find_tables(
 def _list_all(database: str, list_tables: Callable[[str], Iterable[TablePath]]) -> list[TablePath]:
     if found := list(list_tables(database)):
         return found
-    # The agent recreates a declared database, so the point lies after the mistake
+    # The database was emptied or recreated, so the point lies after the mistake
     raise NotFound(f'database "{database}" had no tables at that point', remedy=f"give {EARLIER}")
 
 

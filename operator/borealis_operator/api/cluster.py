@@ -102,6 +102,11 @@ class ClusterKey:
     def __str__(self) -> str:
         return f"{self.namespace}/{self.name}"
 
+    @property
+    def arguments(self) -> str:
+        """The words that name the cluster in a `borealis` command."""
+        return self.name if self.namespace == "default" else f"{self.name} -n {self.namespace}"
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterReference:

@@ -36,6 +36,7 @@ class Declaration:
     cluster: str
     sql_name: str  # of the database or role, even if the spec has a fault
     status: Raw
+    uid: str = ""
     version: str = ""  # resourceVersion
     generation: int = 1
     created: float = 0.0  # seconds since 1970
@@ -69,6 +70,7 @@ def read_declaration(kind: str, raw: Raw) -> Declaration:
         cluster=str(spec.get("clusterName", "")),
         sql_name=str(spec.get("name") or meta["name"].replace("-", "_").replace(".", "_")),
         status=section(raw, "status"),
+        uid=str(meta.get("uid", "")),
         version=str(meta.get("resourceVersion", "")),
         generation=int(meta.get("generation", 1)),
         created=timestamp(meta.get("creationTimestamp")),
@@ -95,6 +97,7 @@ def _parse_database(known: Declaration, spec: Raw, name: str, engine: EngineProf
         raise ConfigInvalid(f"spec.{foreign[0]}", f"is not for {engine.title}", "recreate the Database without it")
     wanted = DeclaredDatabase(
         name=name,
+        uid=known.uid,
         locale=texts["locale"],
         icu_locale=texts["icuLocale"],
         collation=texts["collation"],
@@ -110,6 +113,7 @@ def _parse_role(known: Declaration, spec: Raw, name: str, engine: EngineProfile)
         raise ConfigInvalid("spec.name", f"has more than MySQL's {LONGEST_MYSQL_USER} characters", "give a shorter one")
     wanted = DeclaredRole(
         name=name,
+        uid=known.uid,
         connection_limit=number(spec, "connectionLimit", "spec.connectionLimit", default=0, low=0, high=MOST),
         member_of=tuple(_parse_group(each) for each in _read_list(spec, "memberOf")),
         grants=dict(_parse_grant(each, engine) for each in _read_list(spec, "grants")),

@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Protocol
 
-from borealis_engine.contract.declared import DeclaredDatabase, DeclaredRole
+from borealis_engine.contract.declared import DROPPED, RENAMED, DeclaredDatabase, DeclaredRole
 from borealis_engine.contract.status import DatabaseSpec
 from borealis_engine.service.host.errors import SpecInvalid
 
@@ -13,6 +13,9 @@ class Catalog(Protocol):
     """Applies Database and DatabaseRole resources on a writer. No method writes if the server already matches them.
 
     SpecInvalid names the field and the remedy. No method drops anything that such a resource did not create or adopt.
+
+    A database that has existed for a resource is never recreated for it, because applications would write to the empty
+    one. Neither is a role that was renamed. The server keeps that record, so a backtrack or a restore rewinds it too.
     """
 
     async def keep_database(self, database: DeclaredDatabase) -> None:
@@ -48,6 +51,19 @@ async def apply_declared(catalog: Catalog, spec: DatabaseSpec) -> dict[str, str]
         if problems[role.digest] and role.member_of:
             problems[role.digest] = await _attempt(steps[role.digest])
     return problems
+
+
+def describe_renamed(kind: str, name: str, new_name: str, statement: str) -> SpecInvalid:
+    """Build the error for a database or role that exists under another name. `statement` renames it back."""
+    return SpecInvalid(
+        f"{RENAMED}{kind} {name} is now named {new_name}, and is not recreated. To undo that, run `{statement}`. To "
+        "keep the new name, declare it with spec.adopt, and delete this object with spec.deletionPolicy Retain"
+    )
+
+
+def describe_dropped(name: str) -> SpecInvalid:
+    """Build the error for a database that no longer exists. The operator adds the commands that restore it."""
+    return SpecInvalid(f"{DROPPED}database {name} no longer exists, and is not recreated")
 
 
 async def _attempt(step: Callable[[], Awaitable[None]]) -> str:

@@ -5,6 +5,7 @@ from typing import Final
 
 from borealis_operator.plan.access.assessment import AccessAssessment
 from borealis_operator.plan.access.custom_endpoints import custom_endpoint_conditions
+from borealis_operator.plan.access.declared.vanished import vanished_conditions
 from borealis_operator.plan.access.extensions import extensions_conditions
 from borealis_operator.plan.access.password import password_condition
 from borealis_operator.plan.access.proxy.report import proxy_conditions
@@ -17,8 +18,9 @@ CURRENT: Final = "CollationsCurrent"
 
 
 def access_conditions(a: AccessAssessment) -> Iterator[Condition]:
-    """Yield the conditions for the password, extensions, collations, certificates, proxy and endpoints."""
+    """Yield the conditions for the password, databases, extensions, collations, certificates, proxy and endpoints."""
     yield password_condition(a.facts, matches=a.password_matches)
+    yield from vanished_conditions(a.facts)
     yield from extensions_conditions(a.facts)
     yield from collations_conditions(a.facts)
     yield from tls_conditions(a.tls)

@@ -115,6 +115,7 @@ ORDER: Final = (  # of the conditions in the status: those that matter most to a
     "StorageHealthy",
     "ThreeZones",
     "MasterUserSecretReady",
+    "DeclaredObjectsPresent",
     "LoginsReady",
     PROXY_READY,
     READERS_CURRENT,

@@ -3,6 +3,7 @@
 import base64
 
 import pytest
+from borealis_engine.contract.declared import DROPPED, RENAMED
 from borealis_operator.api.declared import DROPS, LABEL_CONSENT
 from borealis_operator.plan.access.declared.drops import GRACE_S
 from borealis_operator.reconcile.orphans import report_left_declarations
@@ -167,3 +168,28 @@ async def test_a_wrong_edit_does_not_let_a_deletion_skip_the_drop(running: Stage
     live(running, "DatabaseRole", "web")["spec"]["grants"] = []
     await running.settle()
     assert not live(running, "DatabaseRole", "web")["metadata"]["finalizers"]
+
+
+@pytest.mark.parametrize(
+    ("problem", "reason", "way_back"),
+    [(f"{RENAMED}rename it back", "Renamed", "rename it back"), (f"{DROPPED}gone", "Dropped", "database restore")],
+)
+async def test_a_vanished_database_has_conditions_and_one_event(
+    running: Stage, problem: str, reason: str, way_back: str
+) -> None:
+    running.world.refused_names["shop"] = problem
+    put(running, "Database", "shop")
+    await running.settle()
+    assert running.world.database.databases[0].uid == live(running, "Database", "shop")["metadata"]["uid"]
+    found = ready(running, "Database", "shop")
+    assert (found["status"], found["reason"]) == ("False", reason)
+    assert way_back in found["message"]
+    message = f"Database shop: {found['message']}"
+    assert told(running)["DeclaredObjectsPresent"]["message"] == message
+    live(running, "Database", "shop")["metadata"]["generation"] = 7
+    await running.settle()
+    events = [each for each in running.kube.objects.values() if each.get("reason") == "DeclaredObjectVanished"]
+    assert [(each["type"], each["message"]) for each in events] == [("Warning", message)]
+    running.kube.remove("Database", KEY.namespace, "shop")
+    await running.settle()
+    assert "DeclaredObjectsPresent" not in told(running)

@@ -3,7 +3,8 @@
 A role is the account `name@'%'`, and a grant is a set of privileges on `database.*`.
 
 A row of the table STATE records that such a resource manages a database or an account, and what was granted for it. The
-row is written before the corresponding statement, because DDL commits implicitly.
+row is written before the corresponding statement, because DDL commits implicitly. The resource's UID is recorded
+afterwards, and shows that the database or account has existed.
 """
 
 import hashlib
@@ -17,6 +18,7 @@ from borealis_engine.engines.mysql.sql.blockers import kill
 from borealis_engine.engines.mysql.sql.passwords import has_password
 from borealis_engine.engines.mysql.sql.schema import STATE
 from borealis_engine.engines.mysql.sql.session import LOCK_TIMEOUT, MysqlRefusal, Sessions
+from borealis_engine.instance.sql_engine.declared import describe_dropped, describe_renamed
 from borealis_engine.service.host.errors import SpecInvalid
 
 _READ: Final = frozenset({"SELECT", "SHOW VIEW"})
@@ -31,6 +33,11 @@ _DATABASE: Final = "select 1 from information_schema.schemata where schema_name 
 _ACCOUNT: Final = """
     select max_user_connections, account_locked = 'N' and password_expired = 'N'
     from mysql.user where user = %s and host = '%%'
+"""
+# An account has no ID, but the hash of its password has a random salt, and RENAME USER keeps it
+_FINGERPRINT: Final = "select sha2(authentication_string, 256) from mysql.user where user = %s and host = '%%'"
+_RENAMED: Final = """
+    select concat(quote(user), '@', quote(host)) from mysql.user where sha2(authentication_string, 256) = %s
 """
 _HELD: Final = """
     select table_schema, privilege_type from information_schema.schema_privileges where grantee = %s
@@ -53,7 +60,13 @@ class MysqlCatalog:
         """Create the database of a Database resource, or take over an existing one if `spec.adopt` is set."""
         name = database.name
         exists = await self._sessions.rows(_DATABASE, (name,))
-        if is_new := await self._recall("database", name) is None:
+        recorded = await self._recall("database", name)
+        identity = {"uid": database.uid}
+        if recorded == identity:
+            if not exists:
+                raise describe_dropped(name)
+            return
+        if is_new := recorded is None:
             if exists and not database.adopt:
                 raise SpecInvalid(NOT_ADOPTED.format(f"database {name}"))
             await self._note("database", name, {})
@@ -67,6 +80,7 @@ class MysqlCatalog:
                 if is_new:  # or a database that a user creates would count as managed
                     await self._forget("database", name)
                 raise
+        await self._note("database", name, identity)
 
     async def keep_role(self, role: DeclaredRole) -> None:
         """Reconcile an account's login settings, privileges and role memberships with its DatabaseRole.
@@ -107,6 +121,7 @@ class MysqlCatalog:
                     "set spec.deletionPolicy to Retain"
                 )
         await self._change("spec.deletionPolicy", "drop user if exists %s@'%%'", name)
+        await self._forget("identity", name)
         await self._forget("role", name)
 
     async def drop_database(self, name: str) -> None:
@@ -122,6 +137,10 @@ class MysqlCatalog:
         """
         name = role.name
         account = await self._sessions.rows(_ACCOUNT, (name,))
+        identity = await self._recall("identity", name)
+        if not account and identity and identity["uid"] == role.uid:
+            for (new,) in await self._sessions.rows(_RENAMED, (identity["fingerprint"],)):
+                raise describe_renamed("account", name, new, f"RENAME USER {new} TO '{name}'")
         granted = await self._recall("role", name)
         if granted is None:
             if account and not role.adopt:
@@ -132,6 +151,9 @@ class MysqlCatalog:
                 with max_user_connections {int(role.connection_limit)} account unlock password expire never
                 password history 0 password reuse interval 0 day"""
             await self._change("spec.name", statement, name, role.password)
+        for (fingerprint,) in await self._sessions.rows(_FINGERPRINT, (name,)):
+            if (present := {"uid": role.uid, "fingerprint": fingerprint}) != identity:
+                await self._note("identity", name, present)
         return granted or {}
 
     async def _revoke_others(self, role: DeclaredRole, granted: Mapping[str, Any]) -> None:

@@ -22,6 +22,7 @@ class Subject(StrEnum):
     ROLE = "pg_roles"  # `declared.records`
     OWNING = "pg_auth_members"  # `declared.records`
     FORMER_OWNER = "pg_shdepend"  # `declared.records`
+    IDENTITY = "pg_stat_database"  # `declared.identities`
     FILLER = "pg_locks"  # `wraparound`
     IMAGE = "pg_stat_archiver"  # `fence`
     VACUUM = "pg_stat_all_tables"  # `vacuum_counters`

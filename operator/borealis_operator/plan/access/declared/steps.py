@@ -12,8 +12,9 @@ from borealis_operator.api.fields import section
 from borealis_operator.api.live import read_secret
 from borealis_operator.plan.access.assessment import AccessAssessment
 from borealis_operator.plan.access.declared.assessment import Judged, list_role_secrets
+from borealis_operator.plan.access.declared.vanished import VANISHED, announce_vanished, explain_problem
 from borealis_operator.plan.access.instance_endpoints import find_published
-from borealis_operator.plan.actions import Action, Delete, Patch
+from borealis_operator.plan.actions import Action, Delete, InOrder, Patch
 from borealis_operator.plan.conditions import NO_EVIDENCE, Condition, condition, stamp_conditions, with_stall
 from borealis_operator.plan.ensure import ensure_object
 from borealis_operator.plan.facts import Facts
@@ -21,7 +22,7 @@ from borealis_operator.render.objects import rfc3339
 from borealis_operator.render.secrets import PROXY_URI, render_role_secret
 
 READY: Final = "Ready"
-BY_THE_WRITER: Final = ("Applied", "Refused")  # reasons of `READY`
+BY_THE_WRITER: Final = ("Applied", "Refused", *VANISHED)  # reasons of `READY`
 GIVE_UP: Final = "to delete the object without dropping anything, set spec.deletionPolicy to Retain"
 
 
@@ -62,7 +63,7 @@ def _delete_unused_secrets(a: AccessAssessment) -> Iterator[Delete]:
             yield Delete(kind="Secret", name=name, uid=live["metadata"]["uid"])
 
 
-def declaration_steps(a: AccessAssessment) -> Iterator[Patch]:
+def declaration_steps(a: AccessAssessment) -> Iterator[Action]:
     """Update the status and the finalizer of each Database and DatabaseRole.
 
     An object keeps its finalizer for as long as its SQL database or role still has to be dropped on deletion.
@@ -75,7 +76,8 @@ def declaration_steps(a: AccessAssessment) -> Iterator[Patch]:
         if holds != (DROPS in declaration.finalizers):
             yield _set_finalizer(declaration, present=holds)
         elif not declaration.deleting:
-            yield from _write(declaration, ready, now=a.facts.now)
+            for patch in _write(declaration, ready, now=a.facts.now):
+                yield InOrder(parts=(patch, *announce_vanished(declaration, ready)))
         elif holds:
             yield from _write(declaration, {**ready, "message": f"{ready['message']}; {GIVE_UP}"}, now=a.facts.now)
 
@@ -114,10 +116,10 @@ def _judge_readiness(facts: Facts, judged: Judged) -> Condition:
         return condition(READY, None, "Stopped", f"DBCluster {facts.cluster.name} is stopped")
     if writer is None:
         return condition(READY, None, NO_EVIDENCE, f"DBCluster {facts.cluster.name} has no writer")
-    return _read_report(writer, judged)
+    return _read_report(facts, writer, judged)
 
 
-def _read_report(writer: InstanceStatus, judged: Judged) -> Condition:
+def _read_report(facts: Facts, writer: InstanceStatus, judged: Judged) -> Condition:
     entry = judged.entry
     places = (
         [extension_place(name, entry.name) for name in judged.declaration.extensions]
@@ -125,7 +127,7 @@ def _read_report(writer: InstanceStatus, judged: Judged) -> Condition:
         else []
     )
     if entry and (problem := writer.declared.get(entry.digest)):
-        return condition(READY, False, "Refused", problem)
+        return condition(READY, False, *explain_problem(facts, entry.name, problem))
     if entry is None or entry.digest not in writer.declared or not writer.extensions.keys() >= set(places):
         return condition(READY, False, "Pending", f"{writer.name} applies it, unless it is of an older release")
     if errors := [f"{place}: {writer.extensions[place]}" for place in places if writer.extensions[place]]:

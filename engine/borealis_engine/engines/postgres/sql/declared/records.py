@@ -17,6 +17,7 @@ from borealis_engine.engines.postgres.sql.records import (
     delete_records,
     put_record,
     read_records,
+    render_query,
 )
 from borealis_engine.engines.postgres.sql.session import Session, rows
 from borealis_engine.service.host.errors import SpecInvalid
@@ -42,6 +43,12 @@ async def read_owning(connection: Session, name: str) -> set[str]:
     Those objects have to be transferred to the group role when `name` loses its `owner` access.
     """
     return {record.key for record in await _read(connection, Subject.OWNING, name)}
+
+
+async def list_owning(connection: Session, group: str) -> list[str]:
+    """Return the roles that may have objects of their own in the database that the role `group` owns."""
+    query = f"select rolname from {render_query(Subject.OWNING)} r join pg_authid on oid = role where key = %s"
+    return [str(name) for (name,) in await rows(connection, query, (group,))]
 
 
 async def note_owning(connection: Session, name: str, group: str) -> None:
@@ -87,7 +94,7 @@ async def _read(connection: Session, kind: Subject, name: str) -> list[CatalogRe
 async def _require_oid(connection: Session, name: str) -> int:
     role = await _find_oid(connection, name)
     if role is None:
-        raise SpecInvalid(f"spec.name: role {name} was dropped or renamed meanwhile; it is recreated within a minute")
+        raise SpecInvalid(f"spec.name: role {name} was dropped or renamed meanwhile; it is checked again in a minute")
     return role
 
 

@@ -10,7 +10,7 @@ from typing import Final
 from psycopg import sql
 
 from borealis_engine.contract.declared import NOT_ADOPTED, DeclaredRole
-from borealis_engine.engines.postgres.sql.declared import owners, records
+from borealis_engine.engines.postgres.sql.declared import identities, owners, records
 from borealis_engine.engines.postgres.sql.declared.master import MasterSession
 from borealis_engine.engines.postgres.sql.declared.privileges import revoke_defaults
 from borealis_engine.engines.postgres.sql.master_role import DISCREET, verifies
@@ -33,7 +33,7 @@ async def keep_login(home: MasterSession, role: DeclaredRole) -> None:
     """Create or adopt the role that a DatabaseRole describes, and make sure that it can log in.
 
     Its password and connection limit are set to those of `role` if they differ. Raise SpecInvalid if the role exists,
-    Borealis does not manage it yet, and `spec.adopt` is not set.
+    Borealis does not manage it yet, and `spec.adopt` is not set, or if it was renamed.
     """
     name = role.name
     connection = home.connection
@@ -44,9 +44,12 @@ async def keep_login(home: MasterSession, role: DeclaredRole) -> None:
             raise SpecInvalid(NOT_ADOPTED.format(f"role {name}"))
         async with home.blaming("spec.adopt" if exists else "spec.name"), connection.transaction():
             if not exists:
+                await identities.refuse_renamed_role(connection, role)
                 await home.run("create role {}", name)
             await home.mark(name, await home.read_mark(name))  # fails unless the master user may administer it
             await records.note_granted(connection, name, ())
+    async with home.blaming("spec.name"):
+        await identities.note_identity(connection, role)
     for verifier, logs_in, has_limit in await rows(connection, _ROLE, (name,)):
         parts: list[sql.Composable] = [] if logs_in else [sql.SQL("login valid until 'infinity'")]
         parts += [sql.SQL("connection limit {}").format(limit)] if has_limit != limit else []
@@ -76,3 +79,4 @@ async def drop_role(home: MasterSession, name: str) -> None:
             async with home.enter(str(database), field) as inside:
                 await revoke_defaults(inside, name)
         await home.run("drop role {}", name)
+        await identities.forget_identity(home.connection, "role", name)
