@@ -1655,12 +1655,17 @@ spec:
                           maxLength: 24
                           x-kubernetes-validations: *span
                         lockWait:
-                          description: Time for which a session waits for a lock. Defaults to 30s.
+                          description: Time for which a session waits for a lock, or one transaction blocks others. Defaults to 30s.
                           type: string
                           maxLength: 24
                           x-kubernetes-validations: *span
+                        timeoutsPercent:
+                          description: Share of transactions in which a statement or a lock wait times out. Defaults to 2.
+                          type: integer
+                          minimum: 1
+                          maximum: 100
                         connectionsPercent:
-                          description: Used share of the connections of an instance. Defaults to 80.
+                          description: Used share of the connections of an instance, a role or a database. Defaults to 80.
                           type: integer
                           minimum: 1
                           maximum: 100
@@ -2699,7 +2704,9 @@ spec:
                     EngineVersionCurrent after a major upgrade that has failed or was undone;
                     TablesHaveKeys while a table of MySQL has no primary key; SlotsHealthy with replication slots;
                     TransactionIdsSufficient, ConnectionsSufficient, LockWaitsShort, TempFilesSmall, HistoryListShort,
-                    CleanupUnblocked and SequencesSufficient while one of spec.monitoring.thresholds is exceeded;
+                    TimeoutsRare, CleanupUnblocked and SequencesSufficient while one of spec.monitoring.thresholds is exceeded;
+                    LockTableSufficient while PostgreSQL's lock table is nearly full;
+                    DeclaredObjectsPresent while a declared database or role has vanished;
                     MetricQueriesSucceed while one of spec.monitoring.queries fails;
                     DeletionScheduled for an hour after an edit that deletes data; Stalled while the spec is invalid;
                     CertificatesReady; CertificateAuthority while the CA is lost;

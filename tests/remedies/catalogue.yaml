@@ -29,6 +29,18 @@ actions:
     test: local/tests/cluster/test_incidents.py::test_a_runaway_sort
   widen-column:
     test: local/tests/cluster/test_incidents.py::test_a_sequence_near_its_end
+  raise-connection-limit:
+    test: engine/tests/agent/test_agent_statistics.py::test_the_connection_limits_of_a_role_and_a_database_are_watched
+  query-a-view:
+    test: engine/tests/agent/test_agent_statistics.py::test_a_query_under_row_security_fails_and_a_view_of_the_owner_has_all_rows
+  rename-database-back:
+    test: engine/tests/agent/test_agent_declared.py::test_a_renamed_database_gets_no_twin
+  rename-role-back:
+    test: engine/tests/agent/test_agent_declared.py::test_a_renamed_role_gets_no_twin_and_a_dropped_one_is_recreated
+  declare-new-name:
+    test: engine/tests/postgres/sql/declared/test_renames.py::test_the_new_name_can_be_declared_and_the_old_one_used_again
+  restore-declared:
+    test: local/tests/cluster/test_undo.py::test_a_dropped_declared_database_is_reported_after_a_failover_until_it_is_restored
   grant-to-monitor:
     test: local/tests/cluster/test_incidents.py::test_a_metric_query_that_lacks_a_privilege
   reindex:
@@ -358,6 +370,7 @@ runbooks:
   BorealisConnectionsNearLimit:
     Terminate that user's sessions that: [terminate-idle]
     Then correct the application. A: [change-application, use-proxy, set-parameter]
+    If the status names the: [raise-connection-limit]
   BorealisCopiesDiffer:
     Do not delete the writer's: []
     If the resynchronization cannot start: [dump-and-load]
@@ -373,6 +386,10 @@ runbooks:
     If the alert recurs, the: [repair-platform]
   BorealisDeclarationFails:
     Correct the object or its: [label-secret, let-role-inherit, revoke-membership]
+  BorealisDeclaredObjectVanished:
+    To undo a rename, run: [rename-database-back, rename-role-back]
+    To undo a drop, restore: [restore-declared]
+    If the change was intended: [declare-new-name]
   BorealisDeletionScheduled:
     If the edit was a: [revert-deletion]
     See the notice period: []
@@ -441,6 +458,9 @@ runbooks:
     RotationFails Allow the generation of: [repair-service]
     KeyRingLost The ConfigMap NAME-volume was: [bring-nodes-back]
     The cluster then recovers automatically: []
+  BorealisLockTableNearlyFull:
+    Terminate a session that leaks: [terminate-session]
+    If the locks are needed: [set-parameter]
   BorealisLogHeld:
     "held by Snapshot ...: the": [restore, delete-snapshot]
     held by a storage node: [delete-claim]
@@ -476,6 +496,7 @@ runbooks:
     If the replacement is slow: [repair-platform]
   BorealisMetricQueryFails:
     If a privilege is missing: [grant-to-monitor]
+    If the table has row-level: [query-a-view]
     Otherwise correct the query, or: [correct-spec]
   BorealisNoImages:
     The materializer pod makes the: [delete-pod]
@@ -586,6 +607,8 @@ runbooks:
     If the storage nodes have: []
     If the work is legitimate: [raise-spill-limit, set-scratch]
     A restart frees all that: [switch-over, delete-pod]
+  BorealisStatementsTimeOut:
+    Tune the slow statements, or: [change-application, correct-spec]
   BorealisStopOrStartStuck:
     stopping Stopped has reason BackingUp: []
     stopping Stopped has reason EndingPods: [bring-nodes-back, delete-dead-node]
@@ -741,6 +764,9 @@ messages:
     pg_terminate_backend: [end-role-lock]
   engine/engines/postgres/sql/declared/grants.py:
     REVOKE: [revoke-membership]
+  engine/engines/postgres/sql/declared/identities.py:
+    ALTER DATABASE: [rename-database-back]
+    ALTER ROLE: [rename-role-back]
   engine/engines/postgres/sql/declared/memberships.py:
     ALTER ROLE: [let-role-inherit]
   engine/engines/postgres/statistics/culprits.py:

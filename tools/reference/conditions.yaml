@@ -143,7 +143,7 @@ conditions:
         NoEvidence: No instance or materializer is reachable.
         NotCompared: None of the current pods has been compared yet.
     TransactionIdsSufficient:
-      means: PostgreSQL is far from [wraparound](../guides/wraparound.md). This and the next seven conditions are present only while they are False. Their message names the [culprit and the remedy](../guides/statistics.md#dangers).
+      means: PostgreSQL is far from [wraparound](../guides/wraparound.md). This and the next nine conditions are present only while they are False. Their message names the [culprit and the remedy](../guides/statistics.md#dangers).
       false:
         WraparoundNear: The oldest transaction ID or multixact ID has reached `spec.monitoring.thresholds.transactionIdAge`.
         WraparoundImminent: It has also reached an age of 1.8 billion.
@@ -153,10 +153,20 @@ conditions:
       false:
         ConnectionsNearLimit: An instance has reached `spec.monitoring.thresholds.connectionsPercent`.
         ConnectionsExhausted: It has also reached 98 % of its limit, so new connections may be refused.
+        RoleConnectionsNearLimit: A role has reached `spec.monitoring.thresholds.connectionsPercent` of its own limit.
+        DatabaseConnectionsNearLimit: A database of PostgreSQL has reached that share of its own limit.
     LockWaitsShort:
       means: No session waits long for a lock.
       false:
-        SessionsBlocked: A wait has reached `spec.monitoring.thresholds.lockWait`, and each sample since then had a wait of at least a second.
+        SessionsBlocked: A wait has reached `spec.monitoring.thresholds.lockWait`, or one transaction has blocked other sessions for as long.
+    TimeoutsRare:
+      means: Few statements fail because of a statement timeout or a lock timeout.
+      false:
+        StatementsTimeOut: Their share has reached `spec.monitoring.thresholds.timeoutsPercent`, and no single blocker explains them.
+    LockTableSufficient:
+      means: PostgreSQL's lock table has free entries.
+      false:
+        LockTableNearlyFull: That of an instance is 80 % full.
     TempFilesSmall:
       means: Temporary files leave room for the pages on each instance's disk.
       false:
@@ -262,6 +272,10 @@ conditions:
         KeysUnknown: The operator cannot read the API server's keys for ServiceAccount tokens. The instances keep the keys that they have.
         CheckFailing: An instance cannot reach the OIDC issuer or STS, a mapped role cannot log in, or PostgreSQL was built without LDAP.
         EarlierRelease: The listed pods accept no tokens, and accept clients without TLS. Delete them one at a time.
+    DeclaredObjectsPresent:
+      means: Present only while the database of a Database or the role of a DatabaseRole has [vanished](../guides/databases.md#renamed-or-dropped-with-sql).
+      false:
+        Vanished: It was renamed or dropped with SQL. The message names the object and the way back.
     ExtensionsReady:
       means: The extensions in `spec.extensions` are available. Present only with that field.
       true:
@@ -634,6 +648,8 @@ conditions:
         Pending: The writer has not applied this spec yet.
         Refused: The database server rejects a part of it. The message names the field and the remedy.
         ConfigInvalid: The spec is invalid. The message names the field and the remedy.
+        Renamed: The database was renamed with SQL, and is not recreated. The message has the statement that undoes it.
+        Dropped: The database was dropped with SQL, and is not recreated. The message has the commands that restore it.
         NameTaken: An older Database manages the same database.
         DropScheduled: The object was deleted. The message says when the database is dropped.
         ClusterNotFound: The DBCluster does not exist.
@@ -654,6 +670,7 @@ conditions:
         Pending: The writer has not applied this spec yet.
         Refused: The database server rejects a part of it. The message names the field and the remedy.
         ConfigInvalid: The spec is invalid. The message names the field and the remedy.
+        Renamed: The role was renamed with SQL, and is not recreated. The message has the statement that undoes it.
         NameTaken: An older DatabaseRole manages the same role, or another Secret has the name of its Secret.
         DropScheduled: The object was deleted. The message says when the role is dropped.
         PasswordUnusable: The password cannot be read or used. The last valid password stays in effect.
@@ -723,6 +740,7 @@ events:
     VolumeAdopted: The DBCluster has adopted the volume of an earlier one.
   Warning:
     DeletionScheduled: Condition `DeletionScheduled` has appeared, or its message has changed.
+    DeclaredObjectVanished: A Database or a DatabaseRole reports `Renamed` or `Dropped`. The message names the way back.
     FailoverStarted: The writer has been lost. The message names the candidate, or what the election is waiting for.
     LoadBalancerReplaced: A load balancer is recreated with another address, to make it internal or to change its class.
     StorageDegraded: Condition `StorageHealthy` became False.

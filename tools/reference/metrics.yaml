@@ -33,6 +33,8 @@ borealis_instance_database_size_bytes: follows the data
 borealis_instance_deadlocks_total: constant
 borealis_instance_history_list_length: below 100,000
 borealis_instance_lock_waits: near 0
+borealis_instance_lock_table_used_ratio: near 0
+borealis_instance_statements_timed_out_total: nearly constant
 borealis_instance_longest_lock_wait_seconds: below 1
 borealis_instance_multixact_age: below `autovacuum_multixact_freeze_max_age`, which defaults to 400 million
 borealis_instance_oldest_transaction_seconds: seconds, or as long as a report or a dump takes

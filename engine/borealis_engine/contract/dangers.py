@@ -21,7 +21,11 @@ class DangerReason(StrEnum):
     WRAPAROUND_NEAR = "WraparoundNear"
     CONNECTIONS_EXHAUSTED = "ConnectionsExhausted"
     CONNECTIONS_NEAR_LIMIT = "ConnectionsNearLimit"
+    ROLE_NEAR_LIMIT = "RoleConnectionsNearLimit"
+    DATABASE_NEAR_LIMIT = "DatabaseConnectionsNearLimit"
     SESSIONS_BLOCKED = "SessionsBlocked"
+    STATEMENTS_TIME_OUT = "StatementsTimeOut"
+    LOCK_TABLE_NEARLY_FULL = "LockTableNearlyFull"
     TEMP_FILES_LARGE = "TempFilesLarge"
     HISTORY_LIST_LONG = "HistoryListLong"
     OLD_TRANSACTION = "OldTransaction"
@@ -36,8 +40,15 @@ DANGER_CONDITIONS: Final[Mapping[str, tuple[DangerReason, ...]]] = {  # the reas
         DangerReason.WRAPAROUND_IMMINENT,
         DangerReason.WRAPAROUND_NEAR,
     ),
-    "ConnectionsSufficient": (DangerReason.CONNECTIONS_EXHAUSTED, DangerReason.CONNECTIONS_NEAR_LIMIT),
+    "ConnectionsSufficient": (
+        DangerReason.CONNECTIONS_EXHAUSTED,
+        DangerReason.CONNECTIONS_NEAR_LIMIT,
+        DangerReason.ROLE_NEAR_LIMIT,
+        DangerReason.DATABASE_NEAR_LIMIT,
+    ),
     "LockWaitsShort": (DangerReason.SESSIONS_BLOCKED,),
+    "TimeoutsRare": (DangerReason.STATEMENTS_TIME_OUT,),
+    "LockTableSufficient": (DangerReason.LOCK_TABLE_NEARLY_FULL,),
     "TempFilesSmall": (DangerReason.TEMP_FILES_LARGE,),
     "HistoryListShort": (DangerReason.HISTORY_LIST_LONG,),
     "CleanupUnblocked": (DangerReason.OLD_TRANSACTION, DangerReason.SLOT_STALLED),

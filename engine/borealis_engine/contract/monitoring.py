@@ -1,5 +1,6 @@
 """The settings of `spec.monitoring`: statistics collection, custom metric queries and warning thresholds."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -19,6 +20,7 @@ class Thresholds(JsonValue):
     transaction_id_age: int = 1_000_000_000  # also of multixacts
     transaction_s: float = 3600.0  # also of a slot without a consumer
     lock_wait_s: float = 30.0
+    timeouts_percent: int = 2
     connections_percent: int = 80
     temp_bytes: int = 0  # 0: half of the instance's disk
     history_length: int = 1_000_000
@@ -39,10 +41,18 @@ class MetricQuery(JsonValue):
     interval_s: float = 60.0
     timeout_s: float = 5.0
 
-    @property
-    def subquery(self) -> str:
-        """The query as a subquery for a FROM clause. The user's SQL may end with a semicolon or a comment."""
-        return f"(\n{self.sql.rstrip().removesuffix(';')}\n) as metric"
+
+def render_subquery(tokens: Iterable[tuple[str, bool]]) -> str:
+    """Return a user's query for a FROM clause, without the semicolons and comments at its end.
+
+    `tokens` has the text of each token, and whether it is a comment.
+    """
+    kept = list(tokens)
+    for text, is_comment in kept[::-1]:
+        if not is_comment and text.strip() not in ("", ";"):
+            break
+        kept.pop()
+    return f"({''.join(text for text, _ in kept)}) as metric"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

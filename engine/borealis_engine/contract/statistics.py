@@ -20,6 +20,7 @@ class ServerTotals:
     commits: int = 0  # read-only transactions too
     rollbacks: int = 0
     deadlocks: int = 0
+    timeouts: int = 0  # statements that a statement timeout or a lock timeout has ended
     buffer_hits: int = 0  # requests for a page that was in the server's memory
     buffer_misses: int = 0
     temp_files: int = 0
@@ -39,6 +40,7 @@ class ServerFigures:
     connection_limit: int = 0  # the most that applications can open
     lock_waits: int = 0  # sessions that wait for a lock
     longest_lock_wait_s: float = 0.0
+    lock_table_ratio: float | None = None  # the used share of its nominal size, which it may exceed
     oldest_transaction_s: float = 0.0  # open or prepared
     prepared_transactions: int = 0
     temp_used_bytes: int = 0  # of the temporary files that exist

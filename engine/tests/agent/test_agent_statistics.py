@@ -3,7 +3,7 @@
 import asyncio
 import json
 import math
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 from functools import partial
 from types import SimpleNamespace
@@ -21,6 +21,7 @@ from borealis_engine.testing.ageing import make_nodes, started
 from borealis_engine.testing.agents import Agent, ask
 from borealis_engine.testing.forked import ENV_CONSTANTS
 from borealis_engine.testing.waiting import eventually
+from borealis_engine.volume.transport.tasks import stop_tasks
 from prometheus_client.parser import text_string_to_metric_families
 
 from .sources import SPEC
@@ -152,6 +153,32 @@ async def test_a_sequence_ends_with_its_column(writer, engine):
     await writer.until(lambda status: not status.dangers, WAIT_S)
 
 
+@pytest.mark.engine("postgresql")
+@pytest.mark.parametrize("key", ["bigserial", "bigint generated always as identity"])
+async def test_a_sequence_ends_with_a_column_that_refers_to_its_key(writer, key):
+    await ask(
+        writer,
+        SPEC,
+        f"create table wide (id {key} primary key, parent bigint references wide)",
+        "create table between_them (part int2, id bigint references wide, primary key (part, id))",
+        "create table narrow (wide_id int, part int2, foreign key (part, wide_id) references between_them)",
+        "select setval('wide_id_seq', 2000000000)",
+    )
+    danger = await await_danger(writer, DangerReason.SEQUENCE_NEAR_END, "wide_id_seq in database app has used 93 %")
+    assert danger.message.endswith("2,147,483,647 in the referencing column public.narrow.wide_id")
+    await ask(writer, SPEC, "alter table narrow alter wide_id type bigint")
+    await writer.until(lambda status: not status.dangers, WAIT_S)
+    await ask(writer, SPEC, "drop table narrow, between_them, wide")
+
+
+@pytest.mark.engine("mysql")
+async def test_no_column_of_mysql_can_refer_to_a_wider_key(writer, dialect):
+    wide = "create table wide (id serial primary key)"
+    narrow = "create table narrow (id int unsigned primary key, foreign key (id) references wide (id))"
+    with pytest.raises(dialect.error, match="incompatible"):
+        await ask(writer, SPEC, "set foreign_key_checks = 0", wide, narrow)
+
+
 @pytest.mark.core
 async def test_the_head_of_a_chain_of_waits_is_blamed(writer, configure):
     await configure(thresholds=Thresholds(lock_wait_s=1))
@@ -169,6 +196,111 @@ async def test_the_head_of_a_chain_of_waits_is_blamed(writer, configure):
             await middle.execute("rollback")
             await last
     assert danger.culprit == number
+
+
+@asynccontextmanager
+async def timing_out(agent, setting, statement):
+    """Have a client repeat a statement during a block, with a pause after each timeout."""
+
+    async def repeat():
+        while True:
+            with pytest.raises(agent.dialect.error, match=r"timeout|time exceeded"):
+                await ask(agent, SPEC, f"set {setting}", statement)
+            await asyncio.sleep(0.3)
+
+    async with asyncio.TaskGroup() as clients:
+        client = clients.create_task(repeat())
+        yield
+        await stop_tasks(client)
+
+
+IMPATIENT = {  # the blocker's statement, and the waiter's setting and statement
+    "postgresql": [
+        ("lock t", "statement_timeout = 500", "select * from t"),
+        ("update t set n = 5", "lock_timeout = 50", "update t set n = 6"),
+    ],
+    "mysql": [
+        ("update t set n = 5", "innodb_lock_wait_timeout = 1", "update t set n = 6"),
+        ("lock tables t write", "lock_wait_timeout = 1", "select * from t"),
+        ("lock tables t write", "max_execution_time = 100", "select * from t"),
+    ],
+}
+
+
+@pytest.mark.core
+async def test_a_blocker_is_blamed_although_its_waiters_time_out(writer, configure, engine):
+    await configure(thresholds=Thresholds(lock_wait_s=4))
+    for holding, setting, statement in IMPATIENT[engine]:
+        before = (await await_metric(writer, "statements_timed_out_total"))["statements_timed_out_total"]
+        async with AsyncExitStack() as stack:
+            _, number = await begin(stack, writer, holding)
+            async with timing_out(writer, setting, statement):
+                assert (await await_danger(writer, DangerReason.SESSIONS_BLOCKED, "behind")).culprit == number
+                await await_metric(writer, "statements_timed_out_total", before + 3)
+        await writer.until(lambda status: not status.dangers, WAIT_S)
+
+
+async def test_timeouts_without_a_blocker_are_reported_by_a_reader_too(writer, pair, engine):
+    _, reader = pair
+    if engine == "mysql":
+        slow = ("max_execution_time = 50", "select * from t where sleep(9)")
+    else:
+        slow = ("statement_timeout = 50", "select pg_sleep(9)")
+    async with timing_out(reader, *slow):
+        await await_danger(reader, DangerReason.STATEMENTS_TIME_OUT)
+    await reader.until(lambda status: not status.dangers, WAIT_S)
+
+
+async def test_a_queue_that_moves_is_no_danger(writer, configure, engine):
+    await configure(thresholds=Thresholds(lock_wait_s=5))
+    pause = "select sleep(0.1)" if engine == "mysql" else "select pg_sleep(0.1)"
+    work = ["begin", "update t set n = n + 1 where i = 1", pause, "commit"] * 40
+    async with AsyncExitStack() as stack:
+        await begin(stack, writer, "update t set n = 0 where i = 2")
+        clients = asyncio.gather(*(ask(writer, SPEC, *work) for _ in range(2)))
+        await await_metric(writer, "lock_waits", 1)
+        while not (await asyncio.wait([clients], timeout=0.3))[0]:
+            assert (await writer.status()).dangers == ()
+        await clients
+
+
+async def test_the_connection_limits_of_a_role_and_a_database_are_watched(writer, engine):
+    if engine == "mysql":
+        await ask(writer, SPEC, "create user web identified by 'secret'", "grant select on app.* to web")
+        limits = {DangerReason.ROLE_NEAR_LIMIT: "alter user web with max_user_connections {}"}
+    else:
+        await ask(writer, SPEC, "create user web password 'secret'")
+        limits = {
+            DangerReason.ROLE_NEAR_LIMIT: "alter role web connection limit {}",
+            DangerReason.DATABASE_NEAR_LIMIT: "alter database app connection limit {}",
+        }
+    web = replace(SPEC, master_username="web", master_password="secret")
+    async with await writer.connect(SPEC) as master, await writer.connect(web), await writer.connect(web):
+        for reason, statement in limits.items():
+            await master.execute(statement.format(2))
+            await await_danger(writer, reason, "of its 2 connections, so further ones are refused")
+            await master.execute(statement.format(100))
+            await writer.until(lambda status: not status.dangers, WAIT_S)
+
+
+@pytest.mark.engine("postgresql")
+async def test_a_session_that_leaks_advisory_locks_is_named_and_can_be_terminated(writer, pair, dialect):
+    for agent in pair:
+        async with AsyncExitStack() as stack:
+            client, number = await begin(stack, agent, "commit")
+            with pytest.raises(dialect.error, match="too many advisory locks"):
+                await client.execute("select count(pg_advisory_lock(i)) from generate_series(1, 200000) i")
+            assert (await await_danger(agent, DangerReason.LOCK_TABLE_NEARLY_FULL)).culprit == number
+            assert await writer.apply(SPEC) == 200
+            await ask(agent, SPEC, f"select pg_terminate_backend({number})")
+            await agent.until(lambda status: not status.dangers, WAIT_S)
+    [(size,)] = await ask(writer, SPEC, "select 600 * current_setting('max_locks_per_transaction')::int")
+    many = f"select count(pg_advisory_xact_lock(i)) from generate_series(1, {int(0.85 * size)}) i"
+    await ask(writer, SPEC, *dialect.prepare("many", many))
+    try:
+        await await_danger(writer, DangerReason.LOCK_TABLE_NEARLY_FULL, "prepared transaction many")
+    finally:
+        await ask(writer, SPEC, dialect.finish_prepared("many", "rollback"))
 
 
 @pytest.mark.engine("mysql")
@@ -246,6 +378,39 @@ async def test_a_query_becomes_a_metric_once_it_may_read_its_table(writer, pair,
     assert "query_succeeded own" not in await scrape(reader)
     with pytest.raises(dialect.error, match=r"denied|password"):
         await writer.connect(replace(SPEC, master_username=MONITOR_ROLE, master_password=""))
+
+
+async def test_a_query_may_end_with_a_semicolon_and_comments(writer, configure, engine):
+    ends = ["; -- it's all", " /* ; */ ;\n/* a */ -- b;\n", "; # c" if engine == "mysql" else "; /* /* c */ */"]
+    queries = [query(f"end{number}", f"select length('; --') as value{end}") for number, end in enumerate(ends)]
+    await configure(queries=tuple(queries))
+    for each in queries:
+        assert (await await_metric(writer, f"query_succeeded {each.name}")).get(f"borealis_query_{each.name}") == 4
+
+
+@pytest.mark.engine("postgresql")
+async def test_a_query_under_row_security_fails_and_a_view_of_the_owner_has_all_rows(writer, configure, engine):
+    await ask(
+        writer,
+        SPEC,
+        "create table tenants as select generate_series(1, 70)",
+        "alter table tenants enable row level security",
+        "create view counted as select count(*) as value from tenants",
+    )
+    await configure(queries=(query("hidden", "select count(*) as value from tenants"), query("all", "table counted")))
+    await await_metric(writer, "query_succeeded all")
+    await grant(writer, engine, "select on tenants, counted")
+    await await_danger(writer, DangerReason.METRIC_QUERY_FAILS, 'row-level security policy for table "tenants"')
+    assert "borealis_query_hidden" not in await await_metric(writer, "borealis_query_all", 70)
+    await ask(
+        writer,
+        SPEC,
+        "alter table tenants force row level security",
+        "create policy everything on tenants to current_user using (true)",
+        "create function total() returns int8 security definer set row_security = on return (table counted)",
+    )
+    await configure(queries=(query("forced", "select total() as value"),))
+    await await_metric(writer, "borealis_query_forced", 70)
 
 
 FUNCTIONS = {

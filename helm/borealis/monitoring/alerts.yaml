@@ -393,6 +393,20 @@ groups:
           summary: "Sessions of {{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} wait behind a lock"
           description: Condition LockWaitsShort and `borealis status` name the head of the queue.
           runbook_url: RUNBOOKS/BorealisSessionsBlocked.md
+      - alert: BorealisStatementsTimeOut
+        expr: min by (dbcluster_namespace, dbcluster) (borealis_operator_cluster_condition{condition="TimeoutsRare"}) == 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Statements of {{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} keep timing out"
+          description: Condition TimeoutsRare and `borealis status` name the instance.
+          runbook_url: RUNBOOKS/BorealisStatementsTimeOut.md
+      - alert: BorealisLockTableNearlyFull
+        expr: min by (dbcluster_namespace, dbcluster) (borealis_operator_cluster_condition{condition="LockTableSufficient"}) == 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The lock table of {{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} is nearly full"
+          description: Condition LockTableSufficient and `borealis status` name the session with the most locks.
+          runbook_url: RUNBOOKS/BorealisLockTableNearlyFull.md
       - alert: BorealisConnectionsNearLimit
         expr: min by (dbcluster_namespace, dbcluster) (borealis_operator_cluster_condition{condition="ConnectionsSufficient"}) == 0
         for: 1m
@@ -591,6 +605,13 @@ groups:
           summary: "A Database or DatabaseRole of {{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} is not applied"
           description: A Database or a DatabaseRole cannot be applied.
           runbook_url: RUNBOOKS/BorealisDeclarationFails.md
+      - alert: BorealisDeclaredObjectVanished
+        expr: min by (dbcluster_namespace, dbcluster) (borealis_operator_cluster_condition{condition="DeclaredObjectsPresent"}) == 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A declared database or role of {{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} was renamed or dropped"
+          description: Condition DeclaredObjectsPresent and `borealis status` name it, and the way back.
+          runbook_url: RUNBOOKS/BorealisDeclaredObjectVanished.md
       - alert: BorealisSnapshotUnusable
         expr: >-
           borealis_operator_cluster_snapshots_unusable > 0

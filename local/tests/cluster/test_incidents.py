@@ -144,6 +144,35 @@ def test_a_pile_up_behind_a_lock(application, expect, cluster):
 
 
 @BOTH
+def test_statements_that_time_out(application, expect, cluster):
+    incident = expect("BorealisStatementsTimeOut")
+    if application.is_mysql:
+        slow = "select /*+ max_execution_time(50) */ * from orders where sleep(9)"
+    else:
+        slow = "set statement_timeout = 50; select pg_sleep(9)"
+
+    def is_noticed():
+        with pytest.raises(sessions.DRIVER_ERRORS):
+            sessions.ask(application.uri, slow)
+        return incident.is_firing()
+
+    cluster.until(is_noticed, "the timeouts raise no alert")
+    incident.await_end()
+
+
+@pytest.mark.parametrize("engine", ["postgresql"])
+def test_a_leak_of_advisory_locks(application, expect):
+    incident = expect("BorealisLockTableNearlyFull")
+    leaking, session = application.start("select count(pg_advisory_lock(i)) from generate_series(1, 100000) i")
+    assert isinstance(leaking.exception(60), psycopg.errors.OutOfMemory)
+    incident.diagnose("LockTableNearlyFull", f"session {session} (user {USER}, database app")
+    assert application.works()
+    assert incident.suggests("--terminate", ID=session)
+    incident.run("--terminate", ID=session)
+    incident.await_end()
+
+
+@BOTH
 def test_a_connection_leak(cluster, application, expect):
     incident = expect("BorealisConnectionsNearLimit")
     limits = "max_over_time(borealis_instance_connection_limit[5s])"

@@ -45,6 +45,7 @@ def _parse_thresholds(given: Raw) -> Thresholds:
         transaction_id_age=count("transactionIdAge", usual.transaction_id_age, 2_100_000_000),
         transaction_s=seconds("transactionDuration", usual.transaction_s),
         lock_wait_s=seconds("lockWait", usual.lock_wait_s),
+        timeouts_percent=count("timeoutsPercent", usual.timeouts_percent, 100),
         connections_percent=count("connectionsPercent", usual.connections_percent, 100),
         temp_bytes=parse_bytes(size) if size else 0,
         history_length=count("historyListLength", usual.history_length, 2_000_000_000),

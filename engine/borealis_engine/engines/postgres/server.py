@@ -103,9 +103,8 @@ class PostgresServer:
         first = plain.with_choices(configuration)
         self.file = ConfigurationFile(first, data, setup.account, self.sql_address)
         self.slots = Slots(self.sql_address, lambda: self.file.current)
-        self.statistics: StatisticsSource = PostgresStatistics(
-            self.sql_address, data, lambda: self.slots.standing_session
-        )
+        self._statistics = PostgresStatistics(self.sql_address, data, lambda: self.slots.standing_session)
+        self.statistics: StatisticsSource = self._statistics
         self.fence: PageFence | None = PostgresFence(self.sql_address)
         self.stale_plan = asyncio.Event()
         self.replay_failure = ""
@@ -218,6 +217,7 @@ class PostgresServer:
             self.replay_failure = redo_failure.reason
             crash.read(text)
             wal.full_disk.read(text)
+            self._statistics.note_log(text)
             for page in find_invalid_pages(text, self._data):
                 self.damage.add(page)
             self.crash_report = crash.text

@@ -31,6 +31,12 @@ _STARTUP_ENDED: Final = re.compile(r"LOG:  \w+: startup process \(PID \d+\) (exi
 # A PANIC, and the postmaster's message about a child whose end stops the server (LogChildExit, postmaster.c)
 _CRASH: Final = re.compile(r"PANIC:  |LOG:  \w+: .* \(PID \d+\) was terminated by signal ")
 _NO_SPACE: Final = re.compile(r'(?m)^FATAL:  53100: could not \w+ (to )?file "pg_wal/')  # XLogFileInit, xlog.c
+# A timeout with the further lines of its message (ProcessInterrupts, postgres.c). NOWAIT has another text
+_TIMEOUT: Final = re.compile(
+    r"(?m)^ERROR:  \w+: canceling statement due to (?:statement|lock) timeout.*"
+    r"(?:\n(?:\t|(?:QUERY|CONTEXT|LOCATION|STATEMENT):).*)*"
+)
+_ADVISORY_LOCK: Final = re.compile(r"(?i)pg_advisory_(xact_)?lock")
 FULL_S: Final = 10.0  # seconds for which the WAL receiver may keep failing for lack of space
 RETRY_S: Final = 2.0  # it tries far more often
 _PASSWORD: Final = re.compile(
@@ -56,6 +62,13 @@ def may_have_password(text: str) -> bool:
 def hide_passwords(text: str) -> str:
     """Mask passwords and verifiers in a log excerpt. PostgreSQL logs the text of failed statements."""
     return _PASSWORD.sub(r"\1[hidden]", text) if may_have_password(text) else text
+
+
+def count_timeouts(text: str) -> int:
+    """Count the statements in a log excerpt that have timed out, except those that ask for an advisory lock."""
+    if " timeout" not in text:
+        return 0
+    return sum(not _ADVISORY_LOCK.search(message) for message in _TIMEOUT.findall(text))
 
 
 class RedoFailure:

@@ -22,6 +22,7 @@ class Culprit:
     client: str = ""  # an address
     state: str = ""
     seconds: float | None = None  # since its transaction began, or it last advanced; None: not known
+    state_s: float = 0.0  # since its statement began or ended; on MySQL, whose table locks need no transaction
     xid_age: int = 0  # the number of transactions by which it holds back vacuum
     # If the server does not know `seconds`: a text that changes when it advances. The agent then measures the time
     position: str = ""
@@ -36,13 +37,23 @@ class ClientGroup(NamedTuple):
     idle: int
 
 
+class LimitUse(NamedTuple):
+    """The connections of a role or a database that has a limit of its own."""
+
+    name: str
+    is_role: bool
+    connections: int
+    limit: int
+
+
 class SequenceUse(NamedTuple):
     """How much of its range a sequence or auto-increment column has used. These tuples sort by that ratio."""
 
     ratio: float
     database: str
     name: str
-    end: int  # the last value that both it and its column allow
+    end: int  # the last value that both it and its columns allow
+    referrer: str = ""  # the column that sets `end`, if it gets the values through a foreign key
 
 
 class SequenceBatch(NamedTuple):
@@ -85,6 +96,12 @@ class StatisticsSource(Protocol):
 
     async def find_largest_group(self) -> ClientGroup | None:
         """Return the clients with the most connections; None if there is no client."""
+
+    async def list_limit_uses(self) -> Sequence[LimitUse]:
+        """Return the roles and databases that have both connections and a connection limit."""
+
+    async def find_lock_user(self) -> Culprit | None:
+        """Return the session or prepared transaction with the most entries in the lock table; None if there is none."""
 
     async def find_temp_user(self) -> Culprit | None:
         """Return the session with the largest temporary files; None if it is not known."""

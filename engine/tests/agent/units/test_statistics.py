@@ -3,20 +3,22 @@
 import asyncio
 from dataclasses import replace
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 from borealis_engine.contract.dangers import CulpritKind, DangerReason
 from borealis_engine.contract.monitoring import DEFAULT_MONITORING, Thresholds
 from borealis_engine.contract.statistics import MOST_DATABASES, STOP_AGE, ServerFigures, ServerTotals
 from borealis_engine.contract.status import Role
+from borealis_engine.engines.postgres.serverlog import count_timeouts
 from borealis_engine.engines.postgres.statistics import figures as postgres_figures
-from borealis_engine.instance.agent.statistics import dangers, survey
+from borealis_engine.instance.agent.statistics import dangers, sampling, survey
 from borealis_engine.instance.agent.statistics.collected import CollectedStatistics
 from borealis_engine.instance.agent.statistics.context import CollectionContext
 from borealis_engine.instance.agent.statistics.sampling import FigureSampler
 from borealis_engine.instance.agent.statistics.sequences import BATCH, BATCHES, SequenceScan
 from borealis_engine.instance.agent.statistics.survey import measure_folders
-from borealis_engine.instance.sql_engine.statistics import ClientGroup, Culprit, SequenceBatch, SequenceUse
+from borealis_engine.instance.sql_engine.statistics import ClientGroup, Culprit, LimitUse, SequenceBatch, SequenceUse
 from borealis_engine.service.host.errors import StatementFailed
 
 SESSION = Culprit(kind=CulpritKind.SESSION, name="7", seconds=1.0)
@@ -45,7 +47,10 @@ class Source:
     async def find_blocker(self):
         return None
 
-    find_largest_group = find_temp_user = find_blocker
+    find_largest_group = find_temp_user = find_lock_user = find_blocker
+
+    async def list_limit_uses(self):
+        return []
 
     async def list_databases(self):
         return {name: name for name in self.ratios}
@@ -93,6 +98,7 @@ def sample(context):
         ("connections", 80, [], "ConnectionsNearLimit"),
         ("connections", 98, ["ConnectionsNearLimit"], "ConnectionsExhausted"),
         ("longest_lock_wait_s", 30, [], "SessionsBlocked"),
+        ("lock_table_ratio", 0.8, [], "LockTableNearlyFull"),
         ("history_length", 10**6, [], "HistoryListLong"),
     ],
 )
@@ -104,6 +110,64 @@ async def test_the_default_thresholds(sample, field, threshold, below, reason):
 async def test_a_pile_up_outlasts_lock_timeouts(sample):
     found = [bool(await sample(longest_lock_wait_s=seconds)) for seconds in (20, 35, 3, 0.1, 20)]
     assert found == [False, True, True, False, False]
+
+
+OLD = replace(SESSION, seconds=600.0)
+XA = Culprit(kind=CulpritKind.PREPARED, name="xa")
+
+
+@pytest.mark.parametrize(
+    ("blockers", "timeouts", "commits", "expected"),
+    [
+        pytest.param([OLD] * 3 + [None], [0] * 4, 100, "..B.", id="clients cancel their waits"),
+        pytest.param([OLD, replace(SESSION, name="8"), OLD], [1] * 3, 9999, "..B", id="amid other contention"),
+        pytest.param([OLD] * 3 + [None, OLD, None, None], [9] * 7, 0, "..BBBB.", id="a sample misses the waits"),
+        pytest.param([replace(OLD, seconds=None, state_s=600)] * 3, [0] * 3, 0, "..B", id="LOCK TABLES"),
+        pytest.param([XA] * 3, [0] * 3, 0, "..B", id="one XA transaction"),
+        pytest.param([replace(XA, name="")] * 3, [0] * 3, 0, "...", id="any XA transactions"),
+        pytest.param([SESSION] * 4, [0] * 4, 100, "....", id="short transactions of one session"),
+        pytest.param([OLD, None, None], [0] * 3, 100, "...", id="one wait behind an old transaction"),
+        pytest.param([None] * 6, [9, 0, 9, 9, 0, 0], 100, "...TT.", id="timeouts"),
+        pytest.param([None] * 3, [900, 900, 0], 100, "...", id="a burst of timeouts"),
+        pytest.param([None] * 4, [9] * 4, 1000, "....", id="a small share of timeouts"),
+        pytest.param([None] * 4, [1] * 4, 0, "....", id="few timeouts"),
+    ],
+)
+async def test_short_waits_are_judged_by_their_blocker_and_by_timeouts(
+    sample, context, monkeypatch, *, blockers, timeouts, commits, expected
+):
+    monkeypatch.setattr(sampling, "PROBE_S", 0)
+    letters = {"SessionsBlocked": "B", "StatementsTimeOut": "T"}
+    seen = ""
+    for number, blocker in enumerate(blockers, 1):
+        context.source.find_blocker = AsyncMock(return_value=blocker)
+        totals = ServerTotals(commits=number * commits, timeouts=sum(timeouts[:number]))
+        found = await sample(now=15 * number, totals=totals, lock_waits=1, oldest_transaction_s=600)
+        seen += "".join(letters[each.reason] for each in found) or "."
+    assert seen == expected
+
+
+def test_only_unwanted_timeouts_are_counted_in_the_server_log():
+    def render(error, statement):
+        return f"ERROR:  {error}\nLOCATION:  ProcessInterrupts, postgres.c:1\nSTATEMENT:  {statement}\n"
+
+    timeout = "55P03: canceling statement due to lock timeout"
+    messages = [
+        render("57014: canceling statement due to statement timeout at character 15", "select * from t"),
+        render(timeout, "delete from t"),
+        render(timeout, "select\n\tpg_advisory_lock(1)"),
+        render('55P03: could not obtain lock on relation "t"', "lock t nowait"),
+        render("57014: canceling statement due to user request", f"select '\n\tERROR:  {timeout}'"),
+    ]
+    assert count_timeouts("".join(messages)) == 2
+
+
+def test_the_fullest_connection_limit_comes_first():
+    uses = [LimitUse("shop", False, 8, 10), LimitUse("jobs", True, 7, 10), LimitUse("web", True, 5, 5)]
+    assert [each.message for each in dangers.describe_limit_uses(uses, Thresholds())] == [
+        "role web uses 5 of its 5 connections, so further ones are refused",
+        "database shop uses 8 of its 10 connections",
+    ]
 
 
 async def test_a_young_session_is_not_blamed_for_the_age_that_it_inherits(sample):

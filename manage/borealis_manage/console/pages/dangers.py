@@ -14,7 +14,11 @@ from borealis_manage.operations.status.overview import Finding
 OF_SESSIONS: Final = (
     DangerReason.CONNECTIONS_EXHAUSTED,
     DangerReason.CONNECTIONS_NEAR_LIMIT,
+    DangerReason.ROLE_NEAR_LIMIT,
+    DangerReason.DATABASE_NEAR_LIMIT,
     DangerReason.SESSIONS_BLOCKED,
+    DangerReason.STATEMENTS_TIME_OUT,
+    DangerReason.LOCK_TABLE_NEARLY_FULL,
     DangerReason.TEMP_FILES_LARGE,
     DangerReason.HISTORY_LIST_LONG,
     DangerReason.OLD_TRANSACTION,

@@ -16,6 +16,7 @@ NAMED: Final = 3  # dangers in one message
 # Any user of the database chooses such names, and an administrator pastes the command into a shell
 _PLAIN: Final = re.compile(r"\w[\w.:@=+/-]*", re.ASCII)
 _VACUUM: Final = "run VACUUM in that database: see docs/guides/wraparound.md"
+_RAISE_LIMIT: Final = "end idle sessions, or raise that limit: see docs/runbooks/BorealisConnectionsNearLimit.md"
 _IN_SECONDARY: Final = (
     f"make the query work in spec.monitoring.queries of the primary region, from which {MONITOR_ROLE} and its "
     "privileges are replicated"
@@ -24,9 +25,14 @@ _WITHOUT_CULPRIT: Final[Mapping[str, str]] = {
     DangerReason.WRAPAROUND_STOP: _VACUUM,
     DangerReason.WRAPAROUND_IMMINENT: _VACUUM,
     DangerReason.WRAPAROUND_NEAR: _VACUUM,
+    DangerReason.ROLE_NEAR_LIMIT: _RAISE_LIMIT,
+    DangerReason.DATABASE_NEAR_LIMIT: _RAISE_LIMIT,
     DangerReason.HISTORY_LIST_LONG: "if it keeps growing, write less or raise spec.parameters.innodb_purge_threads",
     DangerReason.SEQUENCE_NEAR_END: "change the column to bigint: see docs/runbooks/BorealisSequenceNearEnd.md",
-    DangerReason.METRIC_QUERY_FAILS: f"correct spec.monitoring.queries, or grant {MONITOR_ROLE} what the query reads",
+    DangerReason.METRIC_QUERY_FAILS: (
+        f"correct spec.monitoring.queries, or grant {MONITOR_ROLE} what the query reads: see "
+        "docs/runbooks/BorealisMetricQueryFails.md"
+    ),
 }
 
 
@@ -42,13 +48,14 @@ def danger_conditions(facts: Facts) -> Iterator[Condition]:
 
 
 def _advise(facts: Facts, pod: Pod, danger: Danger) -> str:
-    key = facts.cluster.key
-    cluster = key.name if key.namespace == "default" else f"{key.name} -n {key.namespace}"
+    cluster = facts.cluster.key.arguments
     fallback = f"look at the sessions: `borealis sessions {cluster}`"
     if facts.is_secondary and danger.reason == DangerReason.METRIC_QUERY_FAILS:
         return _IN_SECONDARY
     if facts.is_secondary and danger.culprit_kind == CulpritKind.PREPARED:
         return "end the prepared transaction in the primary region"
+    if danger.reason == DangerReason.STATEMENTS_TIME_OUT:
+        return f"see what the statements wait for: `borealis top {cluster}`"
     if not danger.culprit_kind:
         return _WITHOUT_CULPRIT.get(danger.reason, fallback)
     name = danger.culprit

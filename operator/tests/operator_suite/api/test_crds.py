@@ -106,6 +106,7 @@ FULL: dict[str, Any] = {
             "tempFiles": "2Gi",
             "historyListLength": 1000,
             "sequencePercent": 60,
+            "timeoutsPercent": 10,
         },
         "queries": [
             {

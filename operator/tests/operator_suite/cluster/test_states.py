@@ -41,6 +41,8 @@ CopiesEqual            T       T         T       T         T           ?      - 
 TransactionIdsSufficient -     -         -       -         -           -      -       -       -
 ConnectionsSufficient  -       -         -       -         -           -      -       -       -
 LockWaitsShort         -       -         -       -         -           -      -       -       -
+TimeoutsRare           -       -         -       -         -           -      -       -       -
+LockTableSufficient    -       -         -       -         -           -      -       -       -
 TempFilesSmall         -       -         -       -         -           -      -       -       -
 HistoryListShort       -       -         -       -         -           -      -       -       -
 CleanupUnblocked       -       -         -       -         -           -      -       -       -
@@ -50,6 +52,7 @@ PodsCompatible         T       T         T       T         T           ?      - 
 StorageHealthy         T       T         T       T         T           F      -       T       -
 ThreeZones             T       T         T       T         T           T      -       -       -
 MasterUserSecretReady  T       T         T       ?         ?           ?      -       -       -
+DeclaredObjectsPresent -       -         -       -         -           -      -       -       -
 LoginsReady            T       T         T       T         F           F      -       -       -
 ProxyReady             T       F         F       F         F           F      -       -       -
 ReadersCurrent         T       T         T       T         ?           ?      -       -       -

@@ -9,7 +9,8 @@
 #include <stddef.h>
 
 enum { PLUGIN_INTERFACE = 0x010B, AUDIT_INTERFACE = 0x0401, AUTHENTICATION_INTERFACE = 0x0201 };
-enum { TOO_MANY_CONNECTIONS = 1040, ACCESS_DENIED = 1045, NOT_SUPPORTED = 1235, TLS_REQUIRED = 3159 }; /* error numbers */
+/* error numbers */
+enum { TOO_MANY_CONNECTIONS = 1040, ACCESS_DENIED = 1045, LOCK_TIMEOUT = 1205, NOT_SUPPORTED = 1235, TLS_REQUIRED = 3159 };
 enum { OVER_TCP = 1, OVER_UNIX_SOCKET = 2, OVER_TLS = 4 };
 enum { NO_ENGINE_SUBSTITUTION = 1 << 30, CREATE_USER_PRIVILEGE = 1 << 25 }; /* bits of sql_mode, and of privileges */
 
@@ -32,7 +33,15 @@ struct plugin {
   int (*start)(void *);
   int (*may_uninstall)(void *), (*stop)(void *);
   unsigned version;
-  void *unused[4];
+  struct status_variable *status; /* up to one without a name */
+  void *unused[3];
+};
+
+enum { UNSIGNED_64_BITS = 4, GLOBAL_SCOPE = 1 };
+struct status_variable {
+  const char *name;
+  void *value;
+  int type, scope;
 };
 
 enum { CONNECTION_EVENTS = 1, TEXT_EVENTS = 2, COMMAND_EVENTS = 8, STATEMENT_EVENTS = 9, EVENT_CLASSES = 13 };

@@ -41,6 +41,11 @@ static struct audit_hooks audit = {
     },
 };
 
+static struct status_variable status[] = {
+    {.name = "Borealis_lock_timeouts", .value = &lock_timeouts, .type = UNSIGNED_64_BITS, .scope = GLOBAL_SCOPE},
+    {0},
+};
+
 /* An account of this plugin has no password. It may store any text: Aurora's manual has AS 'RDS'. */
 #pragma GCC diagnostic ignored "-Wunused-parameter"
 static int hash_password(char *hash, unsigned *hash_size, const char *password, unsigned password_size) {
@@ -65,7 +70,7 @@ EXPORTED int _mysql_sizeof_struct_st_plugin_ = sizeof(struct plugin);
 /* `licence` stays 0, which means neither GPL nor BSD (decision 088). */
 EXPORTED struct plugin _mysql_plugin_declarations_[] = {
     {.kind = AUDIT_PLUGIN, .hooks = &audit, .name = "borealis", .author = "Borealis", .version = 0x0100,
-     .description = "Keeps all copies equal, and feeds the audit log", .start = start, .stop = stop},
+     .description = "Keeps all copies equal, and feeds the audit log", .start = start, .stop = stop, .status = status},
     {.kind = AUTHENTICATION_PLUGIN, .hooks = &authentication, .name = "AWSAuthenticationPlugin", .author = "Borealis",
      .version = 0x0100, .description = "Logins by token"},
     {0},

@@ -121,10 +121,13 @@ static int begin(struct thread *thread, const struct statement_event *event, uns
   return 1;
 }
 
+_Atomic unsigned long long lock_timeouts;
+
 int on_statement(struct thread *thread, const struct statement_event *event) {
   const unsigned duties = find_duties(thread, event->command);
   const bool begins = event->step & (BEGINS | BEGINS_NESTED), vetted = begins && is_vetted(duties, event->query);
   if (!begins) hang_up();
+  if (event->step == ENDED && event->error == LOCK_TIMEOUT && session.logged_in && !session.of_agent) lock_timeouts++;
   if (!(duties || vetted) || (!session.logged_in && is_servers_own(thread))) return 0;
   if (begins) return begin(thread, event, duties, vetted && !session.of_agent);
   if (duties & ADJUSTED) restore_session(thread);

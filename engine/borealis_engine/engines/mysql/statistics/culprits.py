@@ -8,7 +8,7 @@ from borealis_engine.contract.mysql_names import render_xid
 from borealis_engine.contract.mysql_waits import FLUSH_WAITS, ROW_HOLDERS
 from borealis_engine.engines.mysql.sql.session import Sessions
 from borealis_engine.engines.mysql.statistics.figures import CLIENTS
-from borealis_engine.instance.sql_engine.statistics import ClientGroup, Culprit
+from borealis_engine.instance.sql_engine.statistics import ClientGroup, Culprit, LimitUse
 
 MOST_HOPS: Final = 8  # along a chain of waits
 MOST_PREPARED: Final = 1000
@@ -33,6 +33,16 @@ _NEXT_BLOCKER: Final = f"""
 _LARGEST_GROUP: Final = f"""
     select user, db, if(count(distinct host) = 1, min(host), ''), count(*), sum(is_idle) from {CLIENTS}
     where is_connection group by user, db order by count(*) desc limit 1
+"""
+# A thread does not show its account, so the accounts with one user name count together
+_LIMIT_USES: Final = f"""
+    select user, connections, sum(most) from (
+        select cast(user as binary) as user, count(*) as connections from {CLIENTS} where is_connection group by 1
+    ) used join (
+        select cast(user as binary) as user,
+            coalesce(nullif(max_user_connections, 0), @@global.max_user_connections) as most
+        from mysql.user
+    ) accounts using (user) group by user, connections having min(most) > 0
 """
 _LARGEST_TABLESPACE: Final = """
     select id, sum(size) from information_schema.innodb_session_temp_tablespaces where state = 'ACTIVE'
@@ -93,6 +103,12 @@ async def find_largest_group(sessions: Sessions) -> ClientGroup | None:
     return ClientGroup(culprit, count, int(idle or 0))
 
 
+async def list_limit_uses(sessions: Sessions) -> list[LimitUse]:
+    """Return the connections of the users that have a limit, of their own or by the parameter."""
+    found = await sessions.rows(_LIMIT_USES)
+    return [LimitUse(user.decode(), True, count, int(limit)) for user, count, limit in found]
+
+
 async def find_temp_user(sessions: Sessions, used: int) -> Culprit | None:
     """Return the session that is responsible for most of the `used` bytes of temporary disk space, or None.
 
@@ -110,7 +126,7 @@ async def _find_session(sessions: Sessions, number: int) -> Culprit | None:
 
 
 async def _read_sessions(sessions: Sessions, clauses: str) -> list[Culprit]:
-    found = await sessions.rows(f"select id, user, db, host, is_idle, transaction_s from {CLIENTS} {clauses}")
+    found = await sessions.rows(f"select id, user, db, host, is_idle, transaction_s, state_s from {CLIENTS} {clauses}")
     return [
         Culprit(
             kind=CulpritKind.SESSION,
@@ -120,8 +136,9 @@ async def _read_sessions(sessions: Sessions, clauses: str) -> list[Culprit]:
             client=host or "",
             state="idle" if is_idle else "active",
             seconds=seconds,
+            state_s=state_s or 0,
         )
-        for number, user, database, host, is_idle, seconds in found
+        for number, user, database, host, is_idle, seconds, state_s in found
     ]
 
 

@@ -18,7 +18,7 @@ _NOW: Final = "convert_tz(now(), '+00:00', 'SYSTEM')"
 CLIENTS: Final = f"""(
     select thread_id, processlist_id as id, processlist_user as user, processlist_db as db, processlist_host as host,
         name = 'thread/sql/one_connection' as is_connection, processlist_command = 'Sleep' as is_idle, trx_id,
-        if(processlist_info is null, null, processlist_time) as statement_s,
+        if(processlist_info is null, null, processlist_time) as statement_s, processlist_time as state_s,
         timestampdiff(second, trx_started, {_NOW}) as transaction_s,
         case when trx_state = 'LOCK WAIT' then timestampdiff(second, trx_wait_started, {_NOW})
             when left(processlist_state, 11) = 'Waiting for' and right(processlist_state, 5) in (' lock', 'flush')
@@ -34,7 +34,7 @@ _COUNTERS: Final = """
     where variable_name in (
         'Threads_connected', 'Created_tmp_files', 'Created_tmp_disk_tables', 'Innodb_buffer_pool_read_requests',
         'Innodb_buffer_pool_reads', 'Innodb_rows_read', 'Innodb_rows_inserted', 'Innodb_rows_updated',
-        'Innodb_rows_deleted'
+        'Innodb_rows_deleted', 'Max_execution_time_exceeded', 'Borealis_lock_timeouts'
     )
     union all select name, count from information_schema.innodb_metrics
         where name in ('lock_deadlocks', 'trx_rollbacks', 'trx_rseg_history_len')
@@ -57,6 +57,7 @@ async def read_figures(sessions: Sessions, pid: int) -> ServerFigures:
         commits=counted["transactions"] - counted["trx_rollbacks"],
         rollbacks=counted["trx_rollbacks"],
         deadlocks=counted["lock_deadlocks"],
+        timeouts=counted["max_execution_time_exceeded"] + counted["borealis_lock_timeouts"],
         buffer_hits=counted["innodb_buffer_pool_read_requests"] - counted["innodb_buffer_pool_reads"],
         buffer_misses=counted["innodb_buffer_pool_reads"],
         temp_files=counted["created_tmp_files"] + counted["created_tmp_disk_tables"],

@@ -9,8 +9,17 @@ from contextlib import asynccontextmanager, closing
 from dataclasses import dataclass
 from typing import Final
 
-from borealis_engine.contract.monitoring import LONGEST_LABEL, MONITOR_ROLE, MOST_ROWS, VALUE, WITHHELD, MetricQuery
+from borealis_engine.contract.monitoring import (
+    LONGEST_LABEL,
+    MONITOR_ROLE,
+    MOST_ROWS,
+    VALUE,
+    WITHHELD,
+    MetricQuery,
+    render_subquery,
+)
 from borealis_engine.contract.mysql_names import quote_name
+from borealis_engine.engines.mysql.plugin.lexer import TokenKind, split_tokens
 from borealis_engine.engines.mysql.sql.blockers import kill
 from borealis_engine.engines.mysql.sql.session import AGENT_HOST, MysqlRefusal, Session, Sessions
 from borealis_engine.service.host.errors import StatementFailed
@@ -43,12 +52,13 @@ class MysqlMonitor:
         query = self.query
         names = map(quote_name, (*query.labels, VALUE))
         columns = ", ".join(f"left(cast(metric.{name} as char), {LONGEST_LABEL})" for name in names)
+        subquery = render_subquery((each.text, each.kind is TokenKind.COMMENT) for each in split_tokens(query.sql))
         await self.session.rows("set max_execution_time = %s", (int(1000 * (query.timeout_s + 1)),))
         if query.database:
             await self.session.rows(f"use {quote_name(query.database)}")
         await self.session.rows("start transaction read only")
         try:
-            return await self.session.rows(f"select {columns} from {query.subquery} limit {MOST_ROWS + 1}")
+            return await self.session.rows(f"select {columns} from {subquery} limit {MOST_ROWS + 1}")
         except MysqlRefusal as error:
             if error.code in _QUOTING_NO_ROW:
                 raise

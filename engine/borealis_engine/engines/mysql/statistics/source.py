@@ -8,7 +8,7 @@ from borealis_engine.contract.statistics import ServerFigures
 from borealis_engine.engines.mysql.sql.session import Sessions
 from borealis_engine.engines.mysql.statistics import culprits, monitor, schemas
 from borealis_engine.engines.mysql.statistics.figures import COUNT_ROLLBACKS, read_figures
-from borealis_engine.instance.sql_engine.statistics import ClientGroup, Culprit, MonitorSession, SequenceBatch
+from borealis_engine.instance.sql_engine.statistics import ClientGroup, Culprit, LimitUse, MonitorSession, SequenceBatch
 
 
 class MysqlStatistics:
@@ -46,6 +46,14 @@ class MysqlStatistics:
     async def find_largest_group(self) -> ClientGroup | None:
         """Return the user and database with the most client connections."""
         return await culprits.find_largest_group(self._sessions)
+
+    async def list_limit_uses(self) -> Sequence[LimitUse]:
+        """Return the connections of the users that have MAX_USER_CONNECTIONS. A database has no limit."""
+        return await culprits.list_limit_uses(self._sessions)
+
+    async def find_lock_user(self) -> Culprit | None:
+        """Return None: mysqld has no lock table of a fixed size."""
+        return None
 
     async def find_temp_user(self) -> Culprit | None:
         """Return the session that probably uses the most temporary disk space."""

@@ -12,7 +12,7 @@ from borealis_engine.contract.names import SUPERUSER
 from borealis_engine.engines.postgres.settings import STANDBY_NAME
 from borealis_engine.engines.postgres.sql.session import Params, Session, rows
 from borealis_engine.engines.postgres.statistics.figures import find_longest_wait
-from borealis_engine.instance.sql_engine.statistics import ClientGroup, Culprit
+from borealis_engine.instance.sql_engine.statistics import ClientGroup, Culprit, LimitUse
 
 MOST_HOPS: Final = 16  # along a chain of waits; each call of pg_blocking_pids stops the lock manager for a moment
 # These three have the columns that `_read_culprits` expects
@@ -72,6 +72,19 @@ _LARGEST_GROUP: Final = f"""
     from pg_stat_activity where backend_type = 'client backend' and usename <> '{SUPERUSER}'
     group by usename, datname, application_name order by count(*) desc limit 1
 """
+_LIMIT_USES: Final = f"""
+    with clients as (
+        select usesysid, datid from pg_stat_activity where client_port is not null and usename <> '{SUPERUSER}'
+    )
+    select namesend(rolname), true, count(*), rolconnlimit from clients join pg_authid on oid = usesysid
+    where rolconnlimit > 0 group by rolname, rolconnlimit
+    union all select namesend(datname), false, count(*), datconnlimit from clients join pg_database on oid = datid
+    where datconnlimit > 0 group by datname, datconnlimit
+"""
+_MOST_LOCKS: Final = """
+    select pid, array_agg(transactionid::text) filter (where locktype = 'transactionid') from pg_locks
+    group by pid, virtualtransaction order by count(*) desc limit 1
+"""
 
 
 async def list_holders(connection: Session) -> list[Culprit]:
@@ -87,6 +100,8 @@ async def find_session(connection: Session, pid: int) -> Culprit | None:
 async def find_blocker(connection: Session) -> Culprit | None:
     """Return the root blocker of the longest lock wait, or None if the wait has ended."""
     waiter, _ = await find_longest_wait(connection)
+    if not waiter:
+        return None
     for _ in range(MOST_HOPS):
         found: list[Any] = await rows(connection, _NEXT_BLOCKER, (waiter,))
         if not found:
@@ -115,6 +130,21 @@ async def find_largest_group(connection: Session) -> ClientGroup | None:
         client=client or "",
     )
     return ClientGroup(culprit, count, idle)
+
+
+async def list_limit_uses(connection: Session) -> list[LimitUse]:
+    """Return the connections of roles and databases with a limit. A limit of 0 shuts clients out on purpose."""
+    found: list[Any] = await rows(connection, _LIMIT_USES)
+    return [LimitUse(decode_name(name), is_role, count, limit) for name, is_role, count, limit in found]
+
+
+async def find_lock_user(connection: Session) -> Culprit | None:
+    """Return the session or prepared transaction with the most locks, or None if it has just ended."""
+    found: list[Any] = await rows(connection, _MOST_LOCKS)
+    [(pid, xids)] = found
+    if pid:
+        return await find_session(connection, pid)
+    return next(iter(await _read_culprits(connection, f"{_PREPARED} where transaction::text = any(%s)", (xids,))), None)
 
 
 def decode_name(name: object) -> str:

@@ -38,15 +38,23 @@ _FIGURES: Final = f"""
             greatest(extract(epoch from now() - min(coalesce(query_start, xact_start))
                 filter (where of_user and {IS_WAITING})), 0) as longest_lock_wait_s,
             greatest(extract(epoch from now() - min(xact_start) filter (where of_user)), 0) as oldest_transaction_s,
+            (select count(*) from pg_lock_status() where not fastpath)
+                / current_setting('max_locks_per_transaction')::float8
+                / (current_setting('max_connections')::int + current_setting('max_prepared_transactions')::int)
+                as lock_table_ratio,
             (select count(*) from pg_prepared_xact()) as prepared_transactions,
             (select max(age(datfrozenxid)) from pg_database where {IS_VALID}) as transaction_id_age,
             (select max(mxid_age(datminmxid)) from pg_database where {IS_VALID}) as multixact_age
         from pg_stat_get_activity(null), lateral (select usesysid <> '{SUPERUSER}'::regrole) role (of_user)
     ) figures
 """
+# Locks of the listed types are released within the statement, so parallel loads wait for them all the time
 _LONGEST_WAIT: Final = f"""
     select pid, extract(epoch from now() - waitstart)::float8 from pg_locks join pg_stat_activity using (pid)
-    where waitstart is not null and {IS_WAITING} and usename <> '{SUPERUSER}' order by waitstart limit 1
+    where waitstart is not null and {IS_WAITING} and usename <> '{SUPERUSER}'
+        and (locktype not in ('extend', 'page', 'spectoken') or waitstart < now() - interval '{SHORT_WAIT_S} s')
+        and exists (select from pg_stat_get_activity(null) where {IS_WAITING})
+    order by waitstart limit 1
 """
 
 

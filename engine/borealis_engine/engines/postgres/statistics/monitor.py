@@ -12,13 +12,30 @@ from typing import Final
 import psycopg
 from psycopg import sql
 
-from borealis_engine.contract.monitoring import LONGEST_LABEL, MONITOR_ROLE, MOST_ROWS, VALUE, WITHHELD, MetricQuery
+from borealis_engine.contract.monitoring import (
+    LONGEST_LABEL,
+    MONITOR_ROLE,
+    MOST_ROWS,
+    VALUE,
+    WITHHELD,
+    MetricQuery,
+    render_subquery,
+)
+from borealis_engine.engines.postgres.formats.lexer import split_tokens
 from borealis_engine.engines.postgres.sql.session import OWN_AGAIN, Session, SqlAddress, rows, session
 from borealis_engine.service.host.errors import SessionLost, StatementFailed
 
 _EXISTS: Final = "select from pg_roles where rolname = %s"
 # Server functions whose errors name only objects and commands. A SQLSTATE does not tell: any cast may raise 42P01
-_QUOTING_NO_ROW: Final = ("aclcheck_error", "exec_parse_message", "PreventCommandIfReadOnly", "ProcessInterrupts")
+_QUOTING_NO_ROW: Final = (
+    "aclcheck_error",
+    "check_enable_rls",
+    "exec_parse_message",
+    "PreventCommandIfReadOnly",
+    "ProcessInterrupts",
+)
+# With row_security off, a query fails if a policy might hide rows from it
+_BEGIN: Final = "begin isolation level read committed, read only; set local row_security = off"
 _COLUMN: Final = sql.SQL(f"pg_catalog.left(metric.{{}}::pg_catalog.text, {LONGEST_LABEL})")
 
 
@@ -37,9 +54,10 @@ class PostgresMonitor:
         Binary results are requested to force the extended protocol, which rejects a text with several statements.
         """
         columns = sql.SQL(", ").join(_COLUMN.format(sql.Identifier(name)) for name in (*self.query.labels, VALUE))
-        statement = f"select {columns.as_string(self.connection)} from {self.query.subquery} limit {MOST_ROWS + 1}"
+        subquery = render_subquery((text, kind == "comment") for kind, text in split_tokens(self.query.sql))
+        statement = f"select {columns.as_string(self.connection)} from {subquery} limit {MOST_ROWS + 1}"
         try:
-            await self.connection.execute("begin isolation level read committed, read only")
+            await self.connection.execute(_BEGIN)
             cursor = await self.connection.execute(statement.encode(), binary=True)
             return await cursor.fetchall()
         except psycopg.Error as error:

@@ -1,4 +1,4 @@
-"""Reads how much of its range each sequence has used. The range is smaller if it feeds a narrower column."""
+"""Reads how much of its range each sequence has used. The range is smaller if a narrower column gets its values."""
 
 from typing import Any, Final
 
@@ -12,25 +12,40 @@ _FOLLOWING: Final = """
     select seqrelid::text from pg_sequence s where seqrelid >= %(first)s::oid
     order by s.seqrelid offset %(count)s limit 1
 """
-# A column gets its values by a default. The sequence of an identity column has the column's own type.
-# Each subquery is a lookup in an index. With outdated statistics, a join would scan a catalog for each sequence
+# The narrowest column that gets the values of the sequence `seqrelid`: by a default, as an identity, or through a chain
+# of foreign keys. Each subquery is a lookup in an index. With outdated statistics, a join would scan a catalog for each
+# sequence, and OFFSET 0 keeps the planner from making one
+_NARROWEST: Final = """
+    with recursive fed (relation, number, refers) as (
+        select adrelid, adnum::int, false
+        from (select * from pg_depend where refclassid = 'pg_class'::regclass and refobjid = seqrelid offset 0) uses,
+            lateral (select * from pg_attrdef where oid = objid offset 0) defaults
+        where classid = 'pg_attrdef'::regclass
+        union select refobjid, refobjsubid, false from pg_depend
+        where classid = 'pg_class'::regclass and objid = seqrelid and deptype = 'i'
+        union select conrelid, conkey[array_position(confkey, number::int2)], true
+        from fed, lateral (
+            select classid, objid from pg_depend
+            where refclassid = 'pg_class'::regclass and refobjid = relation and refobjsubid = number offset 0
+        ) dependents, lateral (select * from pg_constraint where oid = objid offset 0) keys
+        where classid = 'pg_constraint'::regclass and confrelid = relation and number = any(confkey)
+    )
+    select case (select coalesce(nullif(typbasetype, 0), oid) from pg_type where oid = atttypid)
+            when 'int2'::regtype then 32767 when 'int4'::regtype then 2147483647 end as widest,
+        case when refers then relation::regclass::text || '.' || quote_ident(attname) end as referrer
+    from fed, lateral (select * from pg_attribute where attrelid = relation and attnum = number offset 0) attributes
+    order by widest, refers, relation limit 1
+"""
 _BATCH: Final = f"""
     with bounded as materialized (
         select seqrelid, seqincrement > 0 as ascends,
+            case when widest < greatest(seqmax, -1 - seqmin) then referrer end as referrer,
             greatest(seqmin, -widest - 1) as low, least(seqmax, widest) as high
-        from (select * from pg_sequence where seqrelid >= %(first)s::oid order by seqrelid limit %(count)s) batch,
-            lateral (
-                select min(case (
-                    select (
-                        select (select coalesce(nullif(typbasetype, 0), oid) from pg_type where oid = atttypid)
-                        from pg_attribute where attrelid = adrelid and attnum = adnum
-                    ) from pg_attrdef where oid = objid and classid = 'pg_attrdef'::regclass
-                ) when 'int2'::regtype then 32767 when 'int4'::regtype then 2147483647 end) as widest
-                from pg_depend where refclassid = 'pg_class'::regclass and refobjid = seqrelid
-            ) columns
+        from (select * from pg_sequence where seqrelid >= %(first)s::oid order by seqrelid limit %(count)s) batch
+            left join lateral ({_NARROWEST}) narrowest on true
         where not seqcycle and (select relpersistence <> 't' from pg_class where oid = seqrelid)
     )
-    select seqrelid::regclass::text, ascends, low, high, pg_sequence_last_value(seqrelid)
+    select seqrelid::regclass::text, ascends, low, high, pg_sequence_last_value(seqrelid), referrer
     from bounded where high::numeric - low between 1 and {ENDLESS} and seqrelid not in (
         select relation from pg_locks where locktype = 'relation'
             and mode in ('ShareRowExclusiveLock', 'AccessExclusiveLock')
@@ -52,8 +67,9 @@ async def read_sequences(sql_address: SqlAddress, database: str, first: str, cou
         batch: list[Any] = await rows(connection, _BATCH, given)
         following = await rows(connection, _FOLLOWING, given)
     found = []
-    for name, ascends, low, high, value in batch:
+    for name, ascends, low, high, value, referrer in batch:
         if value is not None:
             start, end = (low, high) if ascends else (high, low)
-            found.append(SequenceUse(min((value - start) / (end - start), 1.0), database, name, end))
+            ratio = min((value - start) / (end - start), 1.0)
+            found.append(SequenceUse(ratio, database, name, end, referrer or ""))
     return SequenceBatch(found, str(following[0][0]) if following else "")

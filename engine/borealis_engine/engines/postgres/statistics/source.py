@@ -13,11 +13,12 @@ from typing import Final
 
 from borealis_engine.contract.monitoring import MONITOR_ROLE, MetricQuery
 from borealis_engine.contract.statistics import ServerFigures
+from borealis_engine.engines.postgres.serverlog import count_timeouts
 from borealis_engine.engines.postgres.sql.session import Session, SqlAddress, rows, session, sql_errors
 from borealis_engine.engines.postgres.statistics import culprits, monitor
 from borealis_engine.engines.postgres.statistics.figures import IS_VALID, measure_temp_files, read_figures
 from borealis_engine.engines.postgres.statistics.sequences import read_sequences
-from borealis_engine.instance.sql_engine.statistics import ClientGroup, Culprit, MonitorSession, SequenceBatch
+from borealis_engine.instance.sql_engine.statistics import ClientGroup, Culprit, LimitUse, MonitorSession, SequenceBatch
 
 _DATABASES: Final = f"""
     select namesend(datname), oid, datallowconn from pg_database where not datistemplate and {IS_VALID} order by oid
@@ -42,13 +43,19 @@ class PostgresStatistics:
         self._standing = standing
         self._temp_files = Counter[int]()  # bytes by process, at the last `read_figures`
         self._closed = set[str]()  # databases that allowed no connections at the last `list_databases`
+        self._timeouts = 0
+
+    def note_log(self, text: str) -> None:
+        """Count the timeouts in the next lines of the server log. No statistics view has them."""
+        self._timeouts += count_timeouts(text)
 
     async def read_figures(self) -> ServerFigures:
         """Read the cumulative statistics and the activity, and measure the temporary files."""
         async with self._session() as connection:
             figures = await read_figures(connection)
         self._temp_files = await asyncio.to_thread(measure_temp_files, self._data)
-        return replace(figures, temp_used_bytes=self._temp_files.total())
+        totals = replace(figures.totals, timeouts=self._timeouts)
+        return replace(figures, totals=totals, temp_used_bytes=self._temp_files.total())
 
     async def list_holders(self) -> Sequence[Culprit]:
         """Return the sessions, prepared transactions and slots that hold back vacuum."""
@@ -70,6 +77,16 @@ class PostgresStatistics:
         """Return the user, database and application with the most client connections."""
         async with self._session() as connection:
             return await culprits.find_largest_group(connection)
+
+    async def list_limit_uses(self) -> Sequence[LimitUse]:
+        """Return the connections of the roles and databases that have a CONNECTION LIMIT."""
+        async with self._session() as connection:
+            return await culprits.list_limit_uses(connection)
+
+    async def find_lock_user(self) -> Culprit | None:
+        """Return the session or prepared transaction with the most rows in pg_locks."""
+        async with self._session() as connection:
+            return await culprits.find_lock_user(connection)
 
     async def find_temp_user(self) -> Culprit | None:
         """Return the session that uses the most temporary file space. A parallel worker is reported as its leader."""

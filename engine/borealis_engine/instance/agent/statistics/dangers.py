@@ -10,12 +10,13 @@ from borealis_engine.contract.dangers import CulpritKind, Danger, DangerReason
 from borealis_engine.contract.monitoring import Thresholds
 from borealis_engine.contract.statistics import STOP_AGE, ServerFigures
 from borealis_engine.contract.text import escape_line
-from borealis_engine.instance.sql_engine.statistics import ClientGroup, Culprit, SequenceUse
+from borealis_engine.instance.sql_engine.statistics import ClientGroup, Culprit, LimitUse, SequenceUse
 
 IMMINENT_AGE: Final = 1_800_000_000  # vacuum's failsafe has begun at 1.6 billion, and has not helped
 HELD_AGE: Final = 100_000_000  # an xmin of this age is reported however briefly it has been held
 SUSPECT_S: Final = 300.0  # a younger transaction is not blamed for wraparound or the history list
 EXHAUSTED_PERCENT: Final = 98
+LOCK_TABLE_RATIO: Final = 0.8  # advisory locks are refused from 0.9 on (postgres/preload/advisory_locks.c)
 MOST: Final = 3  # dangers of one kind
 LONGEST: Final = 600  # characters of a message
 _TITLES: Final = {
@@ -90,11 +91,45 @@ def describe_connections(reason: DangerReason, figures: ServerFigures, group: Cl
     return _blame(reason, f"{state}; {cause}", group.culprit if 2 * group.idle >= group.sessions else None)
 
 
+def describe_limit_uses(uses: Sequence[LimitUse], limits: Thresholds) -> list[Danger]:
+    """Build warnings for the few roles and databases that are closest to their own connection limits."""
+    found = []
+    for use in sorted(uses, key=lambda each: (each.limit / each.connections, each.name))[:MOST]:
+        if 100 * use.connections >= limits.connections_percent * use.limit:
+            reason = DangerReason.ROLE_NEAR_LIMIT if use.is_role else DangerReason.DATABASE_NEAR_LIMIT
+            subject = f"{'role' if use.is_role else 'database'} {use.name}"
+            effect = ", so further ones are refused" if use.connections >= use.limit else ""
+            found.append(
+                _blame(reason, f"{subject} uses {use.connections} of its {use.limit} connections{effect}", None)
+            )
+    return found
+
+
 def describe_lock_waits(figures: ServerFigures, blocker: Culprit | None) -> Danger:
     """Build the warning about lock waits: how many sessions wait, and which one blocks them."""
     waiters = "1 session waits" if figures.lock_waits == 1 else f"{figures.lock_waits} sessions wait"
     state = f"{waiters} for locks; the longest wait has lasted {_round_time(figures.longest_lock_wait_s)}"
     return _blame(DangerReason.SESSIONS_BLOCKED, f"{state}, behind {_name(blocker)}" if blocker else state, blocker)
+
+
+def describe_blocker(blocker: Culprit, seconds: float) -> Danger:
+    """Build the warning about a transaction behind which the waiters time out, or are cancelled."""
+    message = f"for {_round_time(seconds)}, sessions have been giving up their waits for locks behind {_name(blocker)}"
+    return _blame(DangerReason.SESSIONS_BLOCKED, message, blocker)
+
+
+def describe_timeouts(timeouts: int, samples: int) -> Danger:
+    """Build the warning about timeouts that no single blocker explains."""
+    message = f"{_round_count(timeouts)} statements have timed out in the last {samples} sampling intervals"
+    return _blame(DangerReason.STATEMENTS_TIME_OUT, message, None)
+
+
+def describe_lock_table(ratio: float, holder: Culprit | None) -> Danger:
+    """Build the warning about the lock table: how full it is, and what holds the most locks."""
+    message = f"the lock table is {min(int(100 * ratio), 100)} % full"
+    if holder is not None:
+        message += f"; {_name(holder)} holds the most locks"
+    return _blame(DangerReason.LOCK_TABLE_NEARLY_FULL, message, holder)
 
 
 def describe_temp_files(used: int, session: Culprit | None) -> Danger:
@@ -126,7 +161,7 @@ def describe_sequences(fullest: Sequence[SequenceUse], limits: Thresholds) -> li
     """Build warnings for the few sequences that are closest to exhaustion, if they exceed the threshold."""
     messages = (
         f"{each.name} in database {each.database} has used {int(100 * each.ratio)} % of its values, which end at "
-        f"{each.end:,}"
+        f"{each.end:,}" + (f" in the referencing column {each.referrer}" if each.referrer else "")
         for each in fullest[:MOST]
         if 100 * each.ratio >= limits.sequence_percent
     )

@@ -1,22 +1,25 @@
 """Samples the statistics of a writer or a reader, and finds the cause of each value that exceeds its threshold."""
 
+import asyncio
 import time
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace
 from typing import Final
 
-from borealis_engine.contract.dangers import CulpritKind, Danger, DangerReason
+from borealis_engine.contract.dangers import CulpritKind, Danger
 from borealis_engine.contract.statistics import ServerFigures, ServerTotals
 from borealis_engine.contract.status import Role
 from borealis_engine.instance.agent.statistics import dangers
+from borealis_engine.instance.agent.statistics.blocking import BlockingHistory, Outcomes
 from borealis_engine.instance.agent.statistics.collected import CollectionStep
 from borealis_engine.instance.agent.statistics.context import CollectionContext
 from borealis_engine.instance.sql_engine.statistics import Culprit
 from borealis_engine.service.host.disk_space import DiskSpace
 from borealis_engine.volume.transport.tasks import STEP_S, expect_within
 
-# The lock wait warning stays active while any wait lasts this long. Lock timeouts would otherwise make it flap
-STILL_BLOCKED_S: Final = 1.0
+PROBE_S: Final = 0.15  # InnoDB refreshes its list of transactions only after 0.1 s without a reader
+PROBES: Final = 20  # for a waiter, if statements have timed out since the last sample
+BRIEF_S: Final = 1.0  # while all waits and transactions are shorter, the costly search for a blocker is left out
 
 
 class FigureSampler:
@@ -25,6 +28,7 @@ class FigureSampler:
     def __init__(self, context: CollectionContext) -> None:
         self._context = context
         self._first_seen: dict[tuple[str, str], float] = {}  # holders of the last sample, by name and position
+        self._blocking = BlockingHistory()
 
     async def run(self) -> None:
         """Sample until cancelled. A persistent error is reported as a fault in the status."""
@@ -51,10 +55,30 @@ class FigureSampler:
         holders = self._time_holders(await context.source.list_holders(), now)
         prepared = [each.seconds or 0.0 for each in holders if each.kind is CulpritKind.PREPARED]
         figures = replace(figures, oldest_transaction_s=max([figures.oldest_transaction_s, *prepared]))
+        before = context.collected.server_totals
+        outcomes = Outcomes(
+            commits=max(0, figures.totals.commits - before.commits),
+            timeouts=max(0, figures.totals.timeouts - before.timeouts),
+        )
         context.collected.note_figures(figures)
         context.collected.holders = holders
         found = [each async for each in self._find_dangers(figures, holders)]
+        blocker = await self._find_blocker(figures, outcomes)
+        if danger := self._blocking.judge_sample(figures, outcomes, blocker, context.settings().thresholds, now=now):
+            found.append(danger)
         context.collected.note_dangers(CollectionStep.FIGURES, found)
+
+    async def _find_blocker(self, figures: ServerFigures, outcomes: Outcomes) -> Culprit | None:
+        """Return the root blocker of the longest wait. Waits with short timeouts take several probes to be seen."""
+        source = self._context.source
+        if not outcomes.timeouts:
+            is_brief = max(figures.longest_lock_wait_s, figures.oldest_transaction_s) < BRIEF_S
+            return await source.find_blocker() if figures.lock_waits and not is_brief else None
+        for _ in range(PROBES):
+            if blocker := await source.find_blocker():
+                return blocker
+            await asyncio.sleep(PROBE_S)
+        return None
 
     def _time_holders(self, holders: Sequence[Culprit], now: float) -> list[Culprit]:
         """Fill in how long each transaction or slot has held back vacuum, and sort them oldest first.
@@ -81,10 +105,11 @@ class FigureSampler:
             yield dangers.describe_wraparound(reason, figures, database, suspect)
         if reason := dangers.judge_connections(figures, limits):
             yield dangers.describe_connections(reason, figures, await source.find_largest_group())
-        was_blocked = any(each.reason == DangerReason.SESSIONS_BLOCKED for each in context.collected.dangers)
-        threshold_s = STILL_BLOCKED_S if was_blocked else limits.lock_wait_s
-        if figures.longest_lock_wait_s >= threshold_s:
-            yield dangers.describe_lock_waits(figures, await source.find_blocker())
+        if figures.connections:
+            for danger in dangers.describe_limit_uses(await source.list_limit_uses(), limits):
+                yield danger
+        if (ratio := figures.lock_table_ratio or 0.0) >= dangers.LOCK_TABLE_RATIO:
+            yield dangers.describe_lock_table(ratio, await source.find_lock_user())
         used = figures.temp_used_bytes
         if used and used >= (limits.temp_bytes or DiskSpace.of(context.data).size // 2):
             yield dangers.describe_temp_files(used, await source.find_temp_user())
