@@ -11,7 +11,7 @@ from borealis_engine.contract.engines import DEFAULT_ENGINE, ENGINES
 from borealis_engine.contract.formats import parse_value
 from borealis_engine.contract.serverless import PAUSE, UNIT_BYTES, PauseOrder
 from borealis_engine.contract.status import BacktrackRequest, DatabaseSpec, PromotionRequest, ResyncRequest, Turn
-from borealis_engine.contract.switchover import HOST_PATTERNS, ResignationRequest
+from borealis_engine.contract.switchover import HOST_PATTERNS, PREPARE, PreparationResult, ResignationRequest
 from borealis_engine.contract.topology import Topology
 from borealis_engine.contract.upgrade import DepartureRequest
 from borealis_engine.contract.volume import Epoch, Lsn
@@ -72,6 +72,12 @@ async def pause(instance: Instance, body: bytes) -> Reply:
         return Reply(status=202 if accepted else 409)
     except (TypeError, ValueError) as error:
         return Reply(status=400, body={"error": str(error)})
+
+
+async def prepare_switchover(instance: Instance, body: bytes) -> Reply:
+    """Handle the request that the writer prepare a switchover."""
+    result = PreparationResult(prepared=await instance.preparation.run())
+    return Reply(status=200, body=json.loads(result.to_json()))
 
 
 async def resign(instance: Instance, body: bytes) -> Reply:
@@ -174,6 +180,7 @@ def commands(instance: Instance) -> Commands:
     return {
         ("GET", HOST_PATTERNS): partial(list_host_patterns, instance),
         ("POST", names.PROMOTE): promote,
+        ("POST", PREPARE): partial(prepare_switchover, instance),
         ("POST", names.RESIGN): partial(resign, instance),
         ("POST", names.BACKTRACK): backtrack,
         ("POST", names.RESYNC): resync,

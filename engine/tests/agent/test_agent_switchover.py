@@ -11,7 +11,7 @@ from borealis_engine.contract.engines import ENGINES
 from borealis_engine.contract.serverless import ENV_SERVERLESS, PAUSE, CapacityRange, PauseOrder, PauseState
 from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.status import DatabaseSpec, PromotionRequest, Role
-from borealis_engine.contract.switchover import ResignationRequest
+from borealis_engine.contract.switchover import PREPARE, ResignationRequest
 from borealis_engine.service.host.connections import read_port
 from borealis_engine.service.host.shared_closing import YOUNG_S
 from borealis_engine.testing import StorageNodes
@@ -178,6 +178,36 @@ async def test_a_long_transaction_is_cut_and_no_commit_of_a_busy_session_is_in_d
     assert set(await ask(old, SPEC, "select i from busy")) == acked
 
 
+@pytest.mark.core
+async def test_a_prepared_writer_has_saved_its_counters_and_spares_no_session(agents, dialect, engine):
+    async def prepare():
+        assert await old.post(PREPARE) == 200
+        return "the preparation took" in old.log()[logged:]
+
+    old, new = await find_roles(agents)
+    logged = len(old.log())
+    await create_analyzed(old, engine, "prepared")
+    await ask(old, SPEC, "insert into prepared values (0, 0)")
+    async with await old.connect(SPEC) as client:
+        await client.execute("begin")
+        await client.execute("select * from prepared")
+        assert not await prepare()
+        await client.execute("commit")
+    async with await old.connect(SPEC) as client:
+        await begin_campaign(old, new)
+        await eventually(prepare, old.log)
+        assert not (await old.status()).departing
+        await client.execute("select 1")
+        await resign(old, new)
+        await old.until(lambda status: status.departing or status.role is not Role.WRITER)
+        with pytest.raises(dialect.connection_error):
+            await client.execute("select 1")
+    await new.ready(Role.WRITER)
+    assert "saving the tables' counters" not in old.log()[logged:]
+    if engine == "postgresql":
+        await await_counters(new, "prepared", (0, 1, 1))
+
+
 async def test_no_client_is_relayed_to_an_instance_that_has_not_become_the_writer(agents, dialect, engine):
     old, new = await find_roles(agents)
     assert await old.post(names.RESIGN, json.dumps({"successor": "no address"})) == 400
@@ -223,7 +253,7 @@ async def test_a_pause_forgets_no_change(agents, engine):
     await create_analyzed(writer, engine, "paused")
     for step in range(2):
         await ask(writer, SPEC, f"update paused set v = i where i > {90 * step} and i <= {90 * step + 90}")
-        idle = await writer.until(lambda status: status.serverless.idle_since)
+        idle = await writer.until(lambda status: status.serverless.idle_since and not status.analyzing)
         order = PauseOrder(state=PauseState.PAUSED, idle_since=idle.serverless.idle_since)
         assert await writer.put(PAUSE, order.to_json()) == 202
         await writer.until(lambda status: status.serverless.state is PauseState.PAUSED and status.role is Role.READER)

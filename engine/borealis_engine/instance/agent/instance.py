@@ -41,6 +41,7 @@ from borealis_engine.instance.agent.serverless.auto_pause import AutoPause
 from borealis_engine.instance.agent.succession import Succession
 from borealis_engine.instance.agent.supervisor import Supervisor
 from borealis_engine.instance.agent.switchover.closing import close_relayed_sessions
+from borealis_engine.instance.agent.switchover.preparation import Preparation
 from borealis_engine.instance.agent.switchover.resignation import Resignation
 from borealis_engine.instance.agent.takeover_record import record_takeover
 from borealis_engine.instance.agent.travel.backtrack import Backtracker
@@ -67,6 +68,7 @@ log = logging.getLogger(__name__)
 DRAIN_S: Final = 2.0  # how long a reader keeps serving after SIGTERM, until the endpoints stop sending it clients
 # How long a writer keeps serving after SIGTERM, to allow a switchover. A forced deletion leaves 2 s until SIGKILL.
 SWITCHOVER_S: Final = 1.0
+UNANNOUNCED_S: Final = 0.5  # the first part of that time, in which only the operator pauses the proxy
 # How long a former writer neither exits nor starts a server, while the writer endpoint may still point to it. A closed
 # port makes clients try again at once, whereas a missing address would not answer at all.
 LINGER_S: Final = 2.0
@@ -132,12 +134,13 @@ class Instance:
         self._resync = Resync(engine, setup, self.attachment, branching, on_change)
         self.attachment.repair.end_writer = partial(_end_damaged, self, self._resync, self._backtracker)
         self.departure = Departure(lambda: self.writing, on_change)
-        self._resignation = Resignation(setup, identity.tls, on_change)
         self._returns = False  # the last incarnation ended with a resynchronization, so campaign immediately
         self._borrower = Borrower(members, images, setup.data, on_change)
         self._first = FirstAttempts(open_origin, engine, setup, members, self.attachment, zone=identity.zone)
         self._libraries = Libraries(engine, setup.run)
         self._state.set_refusal = self._libraries.set_refusal
+        self.preparation = Preparation(setup.place, self._libraries, lambda: self.writing)
+        self._resignation = Resignation(setup, identity.tls, self.preparation, on_change)
         self.auto_pause: AutoPause | None = None  # set before `run` in a serverless cluster
         self._role: InstanceRole = Reading()
         self._wanted = asyncio.Event()  # a promotion is requested; cleared when it ends, and with the incarnation
@@ -352,9 +355,11 @@ class Instance:
             self._resync.abandon_failed()
             await asyncio.wait({serving})  # for as long as Kubernetes allows: no other pod has all commits
         elif isinstance(self._role, Writing):
+            self.preparation.begin()
+            await asyncio.wait({serving}, timeout=UNANNOUNCED_S)
             self._role = replace(self._role, departing=True)
             self._on_change()
-            await asyncio.wait({serving}, timeout=SWITCHOVER_S)
+            await asyncio.wait({serving}, timeout=SWITCHOVER_S - UNANNOUNCED_S)
             if not serving.done() and (writing := self.writing) is not None:
                 ending = self._resignation.begin(
                     writing, self._libraries.closing, is_serverless=self.auto_pause is not None
@@ -450,6 +455,7 @@ class Instance:
     async def _become_writer(self) -> bool:
         """Campaign and take over. Return False if another candidate won or the candidacy failed; the old role stays."""
         began = time.monotonic()
+        was_serving = self._state.fit and not self._state.paused
         leadership = self._new_leadership()
         lease = self._identity.lease
         self._role = Campaigning(leadership=leadership)
@@ -494,6 +500,8 @@ class Instance:
         keepers = Keepers(
             self.attachment, replica, leadership, self._members, self._libraries.pressure, self._on_change
         )
+        if was_serving:
+            self._optional.yield_to_logins()
         if self._failures.suspension_s:
             self._optional.suspend()
         self.attachment.accompany(outlast_failures(self._failures, self._optional, self._on_change))

@@ -179,15 +179,17 @@ async def test_after_sigterm_a_writer_serves_until_it_is_asked_to_resign(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("borealis_engine.instance.agent.instance.SWITCHOVER_S", DEADLINE_S)
+    monkeypatch.setattr("borealis_engine.instance.agent.instance.UNANNOUNCED_S", 0)
     monkeypatch.setattr("borealis_engine.instance.agent.instance.LINGER_S", 0)
     stopping = asyncio.Event()
 
     async def lead(instance: ScriptedInstance, number: int) -> None:
-        instance.become_writer(Mock())
+        instance.become_writer(AsyncMock())
         stopping.set()
         await asyncio.sleep(0.05)  # the operator's time
         assert instance._state.ready
         assert instance.status.departing
+        assert instance.preparation.is_fresh
         raise LeadershipEnded("asked to resign", Cause.RESIGNED)
 
     instance = ScriptedInstance(tmp_path, lead)

@@ -22,6 +22,7 @@ from borealis_engine.instance.agent.switchover.closing import RELAYED_S, close_a
 from borealis_engine.instance.agent.switchover.held_port import HeldPort
 from borealis_engine.instance.agent.switchover.host_patterns import RelayAdmission
 from borealis_engine.instance.agent.switchover.peer import await_peer, fetch_host_patterns
+from borealis_engine.instance.agent.switchover.preparation import Preparation
 from borealis_engine.instance.sql_engine.setup import InstanceSetup
 from borealis_engine.service.host.errors import InstanceError
 from borealis_engine.service.host.shared_closing import SharedClosing
@@ -42,7 +43,8 @@ class Resignation:
     After `finish`, the object can be used again. Sessions that it forwards to the new writer stay open.
     """
 
-    def __init__(self, setup: InstanceSetup, tls: Tls, on_change: Callable[[], None]) -> None:
+    def __init__(self, setup: InstanceSetup, tls: Tls, preparation: Preparation, on_change: Callable[[], None]) -> None:
+        self._preparation = preparation
         self._setup = setup
         self._tls = tls
         self._on_change = on_change
@@ -88,6 +90,7 @@ class Resignation:
         If connections are being relayed to the new writer, first wait until no new ones arrive. Return whether clients
         were relayed.
         """
+        await self._preparation.abandon()
         if self._stopping is None:
             return False
         try:
@@ -123,7 +126,8 @@ class Resignation:
         else:
             closing = writing.writer.await_transactions(TRANSACTIONS_S)
         await self._take_step("closing the sessions", closing, TRANSACTIONS_S)
-        await self._take_step("saving the tables' counters", writing.writer.save_counters(), COUNTERS_S)
+        if not (self.holds_clients and self._preparation.is_fresh):
+            await self._take_step("saving the tables' counters", writing.writer.save_counters(), COUNTERS_S)
         if self._relaying is None:
             self._free_port()
 
