@@ -64,7 +64,7 @@ def test_switchovers_beside_crashes(scenario: Scenario, cluster: Kind, client: C
         ledgers = [Ledger(client=client, url=secret[way], name=way, rate=40) for way in ("multi-host-uri", "proxy-uri")]
         with side_by_side(ledgers):
             if event == "switchover":
-                proxied.patch_spec({"failover": {"epoch": old["epoch"]}})
+                proxied.patch_spec({"failover": {"epoch": old["epoch"], "to": None}})
             else:
                 cluster.exec_directly(node, old["writer"], "python3", "-c", scripts.KILL_POSTMASTER)
             wait_until("a later epoch", lambda old=old: proxied.status()["epoch"] > old["epoch"], timeout=GENEROUS_S)
