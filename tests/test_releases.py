@@ -352,6 +352,13 @@ def test_this_operator_serves_the_pods_of_the_last_release(local: InstalledClust
     assert (result["lost"], result["doubled"]) == (0, 0)
     assert sessions.ask(analyst, "select id from sales order by id") == [(1,), (2,), (2,)]
 
+    # After a rollback, a former writer of this release still learns that the writer endpoint has moved
+    local.borealis("failover", "quickstart", "--to", new)
+    local.installation.install(extract(LAST))
+    local.until(lambda: local.condition("PodsCompatible")["reason"] == "Compatible" and local.healthy(), "no rollback")
+    local.kill_server(new)
+    local.until(lambda: local.status()["writer"] not in ("", new) and local.healthy(), f"{new} does not serve again")
+
 
 @pytest.mark.cluster
 def test_a_major_upgrade_begins_on_the_pods_of_the_last_release(folder: Path, monkeypatch) -> None:
