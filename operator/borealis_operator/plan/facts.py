@@ -153,6 +153,14 @@ class Pod:
         """Whether the pod is running, but its agent has neither reported nor failed a probe yet."""
         return self.phase == "Running" and self.agent.unheard
 
+    @property
+    def is_launching(self) -> bool:
+        """Whether the pod's program runs, but has yet to open its control port for the first time.
+
+        A replacement would be just as slow. If the start hangs, the liveness probe ends the container.
+        """
+        return bool(self.started) and self.agent.refused and self.agent.last is None
+
     def plays(self, role: Role) -> bool:
         """Return whether the pod's agent is reachable and reports `role`."""
         status = self.instance_status

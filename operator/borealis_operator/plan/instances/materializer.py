@@ -85,7 +85,7 @@ def _explain_replacement(a: InstancesAssessment, pod: Pod, *, final: bool) -> st
         return "it has closed the transaction log for a stop, and would prevent any instance from writing"
     if reason := find_certain_loss(pod, {node.name for node in facts.nodes if not node.ready}, now=facts.now):
         return reason
-    if pod.agent.suspect and pod.agent.silent_for > SILENT_S:
+    if pod.agent.suspect and pod.agent.silent_for > SILENT_S and not pod.is_launching:
         return f"it has not answered for {SILENT_S:.0f} s"
     waits = find_incompatible(facts) or a.storage.agenda.find_running(Operation.REGION_SWITCHOVER)
     if find_wrong_fields(facts) or (waits and not facts.cluster.deleting):

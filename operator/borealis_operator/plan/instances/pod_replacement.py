@@ -139,7 +139,7 @@ def _silence_timeout(pod: Pod) -> float:
 
 
 def _is_silent(pod: Pod) -> bool:
-    return pod.agent.suspect and pod.agent.silent_for > _silence_timeout(pod)
+    return pod.agent.suspect and pod.agent.silent_for > _silence_timeout(pod) and not pod.is_launching
 
 
 def _spare(pods: Sequence[Pod], dead_nodes: set[str], *, now: float, vacant: bool) -> set[str]:

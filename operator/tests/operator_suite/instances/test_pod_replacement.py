@@ -19,6 +19,8 @@ LOST: dict[str, tuple[Pod, bool]] = {
     "does not restart": (pod(agent=says(Role.READER, suspect=True, refused=True, silent_for=21.0)), True),
     "never heard": (pod(agent=Agent(suspect=True, silent_for=30.0)), False),
     "never heard for long": (pod(agent=Agent(suspect=True, silent_for=50.0)), True),
+    "starts slowly": (pod(started=1.0, agent=Agent(suspect=True, refused=True, silent_for=99.0)), False),
+    "exits at its start": (pod(agent=Agent(suspect=True, refused=True, silent_for=50.0)), True),
     "silent on a dead node": (
         pod(node="dead", agent=says(Role.READER, suspect=True, refused=True, silent_for=1.0)),
         True,
@@ -37,7 +39,14 @@ def test_replacement(one: Pod, lost: bool) -> None:
     assert bool(plan.bare) == lost
 
 
-LOST_ANYWAY = {"failed", "does not restart", "silent on a dead node", "never started by a dead node", "fits nowhere"}
+LOST_ANYWAY = {
+    "failed",
+    "exits at its start",
+    "does not restart",
+    "silent on a dead node",
+    "never started by a dead node",
+    "fits nowhere",
+}
 
 
 @pytest.mark.parametrize(("case", "one"), [(case, one) for case, (one, _) in LOST.items()], ids=LOST)

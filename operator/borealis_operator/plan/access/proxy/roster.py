@@ -97,7 +97,7 @@ def _find_end(facts: Facts, pod: Pod, heard: int) -> str:
     """
     if reason := find_certain_loss(pod, {node.name for node in facts.nodes if not node.ready}, now=facts.now):
         return reason
-    if pod.agent.suspect and pod.agent.silent_for > SILENT_S and heard >= facts.write_quorum:
+    if pod.agent.suspect and pod.agent.silent_for > SILENT_S and not pod.is_launching and heard >= facts.write_quorum:
         return f"it has not answered for {SILENT_S:.0f} s"
     status = pod.proxy_status
     if pod.role == DRAINING:
