@@ -99,7 +99,7 @@ async def test_a_former_writer_takes_the_turn_of_an_operator_of_the_last_release
     await writer.start()
     status = await writer.until(lambda it: it.message == REFUSING)
     assert (status.ready, (await writer.probe("/readyz"))[0]) == (False, 503)
-    with pytest.raises(Exception, match="starting up"):
+    with pytest.raises(Exception, match="no longer the writer"):
         await ask(writer, SPEC, "select 1")
     assert json.loads(status.turn.to_json()) != json.loads(old_turn), "that operator would not send the turn again"
     assert await writer.put(names.TURN, old_turn) == 200

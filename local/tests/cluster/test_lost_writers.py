@@ -174,7 +174,7 @@ async def test_the_writer_endpoint_is_linearizable_while_writers_are_killed_with
         with stopped_operator(shop):
             second = await replace_writer(shop, first, LocalCluster.kill_server)
             assert await register.check_rounds(second) == 0
-            with pytest.raises(FAILURES, match="starting up"):
+            with pytest.raises(FAILURES, match="no longer the writer"):
                 shop.ask("select 1")
 
             third = await replace_writer(shop, second, LocalCluster.kill_server)

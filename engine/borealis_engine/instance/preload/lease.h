@@ -8,6 +8,5 @@ enum refusal { NO_REFUSAL, STARTING, FORMER_WRITER };
 #pragma GCC visibility push(hidden)
 int lease_passed(void); /* whether this instance is a writer that may have a successor by now */
 enum refusal judge_client(void); /* why a new client must be refused. It is then counted */
-#define is_starting judge_client
 #pragma GCC visibility pop
 #endif

@@ -1,4 +1,4 @@
-/* Refuses clients until the instance has caught up with the volume, and keeps connections free for administrators. */
+/* Refuses clients while the instance could give them old data, and keeps connections free for administrators. */
 #include "preload.h"
 
 #include <stdbool.h>
@@ -22,11 +22,13 @@ uint32_t GetAuthenticatedUserId(void) __attribute__((weak));
 
 /* The error is that of a PostgreSQL which is starting up, so a driver that has several hosts tries the next one.
    A wrong password gets this error too: its change may not be replayed yet. */
-static void refuse_while_starting(void) {
-  if (!is_starting() || !serves_user() || !errstart(FATAL, NULL)) return;
+static void refuse_unless_admitted(void) {
+  enum refusal refusal = serves_user() ? judge_client() : NO_REFUSAL;
+  if (!refusal || !errstart(FATAL, NULL)) return;
   errcode(CANNOT_CONNECT_NOW);
   errmsg("the database system is starting up");
-  errdetail("This instance has not caught up with the volume yet.");
+  if (refusal == STARTING) errdetail("This instance has not caught up with the volume yet.");
+  else errdetail("This instance is no longer the writer, and waits for the operator to move the writer endpoint.");
   errfinish(__FILE__, __LINE__, __func__);
 }
 
@@ -47,7 +49,7 @@ static bool takes_reserved_connection(void) {
 }
 
 static void check_login(void *port __attribute__((unused)), int status __attribute__((unused))) {
-  refuse_while_starting();
+  refuse_unless_admitted();
   if (takes_reserved_connection()) RegisterXactCallback(refuse_unless_dba, NULL);
 }
 
