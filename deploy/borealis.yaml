@@ -3910,17 +3910,6 @@ spec:
       volumes:
         - name: tmp
           emptyDir: {sizeLimit: 64Mi}
-      # A spread constraint for zones would disable the one below on nodes that have no zone.
-      affinity:
-        podAntiAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: topology.kubernetes.io/zone
-                labelSelector:
-                  matchLabels:
-                    app.kubernetes.io/name: borealis-operator
-                    app.kubernetes.io/instance: borealis
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname

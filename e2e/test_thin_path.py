@@ -45,6 +45,8 @@ def test_install(scenario: Scenario, cluster: Kind, published: Images, release: 
     writer = database.writer()
     readers = database.pods(role="reader")
     assert len({database.zone_of(pod) for pod in (writer, *readers)}) == READERS + 1
+    zones = database.zones()
+    assert len({zones[node] for node in release.pods().values()}) == 2, "both operators run in one zone"
 
 
 @pytest.mark.core

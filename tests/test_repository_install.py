@@ -93,6 +93,15 @@ def test_the_operators_spread_without_the_anti_affinity_that_autopilot_refuses()
     assert "affinity" not in spec["template"]["spec"]
 
 
+@pytest.mark.parametrize(
+    ("has_zones", "domains"),
+    [("false", ["kubernetes.io/hostname"]), ("true", ["kubernetes.io/hostname", "topology.kubernetes.io/zone"])],
+)
+def test_the_operators_spread_across_zones_only_where_nodes_have_them(has_zones: str, domains: list[str]) -> None:
+    pod = rendered(f"operator.spreadAcrossZones={has_zones}")["Deployment"]["spec"]["template"]["spec"]
+    assert [each["topologyKey"] for each in pod["topologySpreadConstraints"]] == domains
+
+
 def test_the_cluster_domain_reaches_the_operator() -> None:
     assert environment(rendered("clusterDomain=k8s.example")["Deployment"])[ENV_CLUSTER_DOMAIN] == "k8s.example"
 

@@ -30,8 +30,10 @@ operator:
   nodeSelector: {}
   # Tolerations of the operator's pods.
   tolerations: []
-  # Affinity of the operator's pods. The replicas always prefer different Kubernetes nodes, and by default different zones.
+  # Affinity of the operator's pods. The replicas always prefer different Kubernetes nodes.
   affinity: {}
+  # Makes the replicas also prefer different zones. Helm detects zones automatically; set this for `helm template` if the nodes have them.
+  spreadAcrossZones: false
   # PriorityClass of the operator's pods.
   priorityClassName: ""
   # Additional annotations of the operator's pods.

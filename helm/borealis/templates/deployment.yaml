@@ -1,4 +1,11 @@
 {{- $openshift := .Values.openshift | default (.Capabilities.APIVersions.Has "security.openshift.io/v1") -}}
+{{- /* The scheduler ignores all spread constraints on a node that lacks the label of one. Autopilot refuses anti-affinity. */ -}}
+{{- $zone := "topology.kubernetes.io/zone" -}}
+{{- $hasZones := .Values.operator.spreadAcrossZones -}}
+{{- range (lookup "v1" "Node" "" "").items -}}
+{{- $hasZones = or $hasZones (hasKey (.metadata.labels | default dict) $zone) -}}
+{{- end -}}
+{{- $domains := compact (list "kubernetes.io/hostname" (ternary $zone "" (not (empty $hasZones)))) -}}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -115,23 +122,15 @@ spec:
       {{- end }}
       {{- with .Values.operator.affinity }}
       affinity: {{- toYaml . | nindent 8 }}
-      {{- else }}
-      # A spread constraint for zones would disable the one below on nodes that have no zone.
-      affinity:
-        podAntiAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: topology.kubernetes.io/zone
-                labelSelector:
-                  matchLabels: {{- include "borealis.selector" . | nindent 20 }}
       {{- end }}
       topologySpreadConstraints:
+        {{- range $domains }}
         - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
+          topologyKey: {{ . }}
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
-            matchLabels: {{- include "borealis.selector" . | nindent 14 }}
+            matchLabels: {{- include "borealis.selector" $ | nindent 14 }}
+        {{- end }}
       tolerations:
         # The operator repairs clusters, so it must leave a dead Kubernetes node sooner than other pods.
         - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 10}
