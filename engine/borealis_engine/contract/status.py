@@ -397,12 +397,11 @@ class Claim(JsonValue):
     """
 
     size: int  # bytes, above 0
+    frees_orphans: bool = False  # no pod has a writer's files, so a storage node may delete its `orphaned_bytes` now
 
     def __post_init__(self) -> None:
         if type(self.size) is not int or self.size <= 0:
             raise ValueError("size must be a number of bytes above 0")
-
-    frees_orphans: bool = False  # no pod has a writer's files, so a storage node may delete its `orphaned_bytes` now
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

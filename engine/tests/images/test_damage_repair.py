@@ -8,6 +8,7 @@ from types import SimpleNamespace
 import pytest
 from borealis_engine.instance.agent import damage
 from borealis_engine.instance.agent.counters import Counters
+from borealis_engine.instance.agent.only_copy import OnlyCopy
 from borealis_engine.instance.images.testing import TOY, ToyFiles
 from borealis_engine.instance.sql_engine.damage import DamagedPage, DamageReports
 from borealis_engine.testing.waiting import eventually
@@ -35,6 +36,7 @@ async def test_only_a_page_without_a_copy_costs_the_directory(tmp_path: Path, mo
         engine=SimpleNamespace(files=TOY),
         server=SimpleNamespace(damage=reports),
         records=SimpleNamespace(gone=""),
+        only_copy=OnlyCopy(),
     )
     counters = Counters()
     async with cached.serve():

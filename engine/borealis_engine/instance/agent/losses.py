@@ -27,7 +27,7 @@ _ANY_BYTES: Final = "latin-1"  # a statement may be in any encoding
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Record(JsonValue):
+class _LossRecord(JsonValue):
     losses: tuple[WriterLoss, ...] = ()
     epoch: int = 0  # in which the instance is the writer now; else 0
     promoted_at: float = 0.0
@@ -40,7 +40,7 @@ class OwnLosses:
     def __init__(self, run: Path, hide_literals: Callable[[bytes], str]) -> None:
         self._file = run / KEPT
         self._hide_literals = hide_literals
-        self._record = read_kept_value(self._file, _Record) or _Record()
+        self._record = read_kept_value(self._file, _LossRecord) or _LossRecord()
         self._samples: dict[bytes, int] = {}  # by running statement: in how many samples in a row it has been
         self._oom_kills = 0  # in the container, before the promotion
         if self._record.epoch:
@@ -61,7 +61,7 @@ class OwnLosses:
         """Record that this instance has become the writer."""
         self._samples = {}
         self._oom_kills = count_oom_kills()
-        self._keep(_Record(losses=self.recent, epoch=epoch, promoted_at=time.time()))
+        self._keep(_LossRecord(losses=self.recent, epoch=epoch, promoted_at=time.time()))
 
     def note_sample(self, sessions: Sequence[ActiveSession]) -> None:
         """Remember the users' statements that have run longest, if this instance is the writer."""
@@ -75,7 +75,7 @@ class OwnLosses:
     def note_end(self, error: str, cause: Cause) -> None:
         """Record the end of the writer. Call this before the status shows it, because the operator acts at once."""
         if cause in PLANNED or not self._record.epoch:
-            self._keep(_Record(losses=self.recent))
+            self._keep(_LossRecord(losses=self.recent))
         elif cause is Cause.SERVER_DIED and count_oom_kills() > self._oom_kills:
             self._add(LossReason.OUT_OF_MEMORY, "the kernel killed a process of its server for lack of memory")
         else:
@@ -103,9 +103,9 @@ class OwnLosses:
         for statement in loss.statements:
             log.warning("the writer of epoch %d was lost while it ran: %s", loss.epoch, statement)
         earlier = (replace(each, statements=()) for each in self.recent)  # they would enlarge every status line
-        self._keep(_Record(losses=(*earlier, loss)[-MOST_LOSSES:]))
+        self._keep(_LossRecord(losses=(*earlier, loss)[-MOST_LOSSES:]))
 
-    def _keep(self, record: _Record) -> None:
+    def _keep(self, record: _LossRecord) -> None:
         if record != self._record:
             self._record = record
             keep_value(self._file, record)

@@ -26,7 +26,7 @@ REFUSING: Final = "was the writer, and refuses clients until the operator has mo
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Record(JsonValue):
+class _EndpointRecord(JsonValue):
     epoch: int = 0  # of the last leadership; 0 once the endpoint has moved
 
 
@@ -36,8 +36,8 @@ class WriterEndpoint:
     def __init__(self, setup: InstanceSetup, state: RoleState) -> None:
         # The first folder is in memory and does not survive a restart of the node. The disk of the second may be full
         self._files = (setup.run / KEPT, setup.data / KEPT)
-        kept = (read_kept_value(file, _Record) for file in self._files)
-        self._epoch = next(filter(None, kept), _Record()).epoch
+        kept = (read_kept_value(file, _EndpointRecord) for file in self._files)
+        self._epoch = next(filter(None, kept), _EndpointRecord()).epoch
         self._moved = asyncio.Event()  # an operator has confirmed that for `_epoch`
         self._state = state
         state.set_endpoint(leads_here=bool(self._epoch))
@@ -76,5 +76,5 @@ class WriterEndpoint:
         self._epoch = epoch
         self._moved.clear()
         for file in self._files:
-            keep_value(file, _Record(epoch=epoch))
+            keep_value(file, _EndpointRecord(epoch=epoch))
         self._state.set_endpoint(leads_here=bool(epoch))

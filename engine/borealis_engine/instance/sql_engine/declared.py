@@ -53,11 +53,11 @@ async def apply_declared(catalog: Catalog, spec: DatabaseSpec) -> dict[str, str]
     return problems
 
 
-def describe_renamed(kind: str, name: str, new_name: str, statement: str) -> SpecInvalid:
-    """Build the error for a database or role that exists under another name. `statement` renames it back."""
+def describe_renamed(kind: str, name: str, new_name: str, remedy: str) -> SpecInvalid:
+    """Build the error for a database or role that exists under another name. `remedy` renames it back."""
     return SpecInvalid(
-        f"{RENAMED}{kind} {name} is now named {new_name}, and is not recreated. To undo that, run `{statement}`. To "
-        "keep the new name, declare it with spec.adopt, and delete this object with spec.deletionPolicy Retain"
+        f"{RENAMED}{kind} {name} is now named {new_name}, and is not recreated. To undo that, {remedy}. To keep "
+        "the new name, declare it with spec.adopt, and delete this object with spec.deletionPolicy Retain"
     )
 
 

@@ -93,7 +93,7 @@ def stability_conditions(facts: Facts) -> Iterator[Condition]:
         f"{last.message}{_describe_statements(facts, last)}"
     )
     if last.reason == LossReason.OUT_OF_MEMORY:
-        remedy = "make the statements use less memory, or choose a larger spec.dbInstanceClass"
+        remedy = "make the statements use less memory, or choose a larger spec.instance.dbInstanceClass"
         yield condition(WRITER_STABLE, False, "WriterOutOfMemory", f"{message}; {remedy}")
     elif len(losses) >= REPEATED:
         yield condition(WRITER_STABLE, False, "WritersLost", f"{message}; status.writerLosses has the other causes")

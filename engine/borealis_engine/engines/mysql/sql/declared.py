@@ -140,7 +140,7 @@ class MysqlCatalog:
         identity = await self._recall("identity", name)
         if not account and identity and identity["uid"] == role.uid:
             for (new,) in await self._sessions.rows(_RENAMED, (identity["fingerprint"],)):
-                raise describe_renamed("account", name, new, f"RENAME USER {new} TO '{name}'")
+                raise describe_renamed("account", name, new, f"run `RENAME USER {new} TO '{name}'`")
         granted = await self._recall("role", name)
         if granted is None:
             if account and not role.adopt:

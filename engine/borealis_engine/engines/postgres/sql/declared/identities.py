@@ -52,7 +52,7 @@ async def refuse_vanished_database(connection: Session, database: DeclaredDataba
     has_existed = uid == database.uid
     given = {"name": database.name, "oid": oid, "has_existed": has_existed, "group": group}
     for new, old in await rows(connection, _RENAMED_DATABASE, given):
-        raise describe_renamed("database", database.name, str(new), f"ALTER DATABASE {new} RENAME TO {old}")
+        raise describe_renamed("database", database.name, str(new), f"run `ALTER DATABASE {new} RENAME TO {old}`")
     if has_existed:
         raise describe_dropped(database.name)
 
@@ -62,7 +62,7 @@ async def refuse_renamed_role(connection: Session, role: DeclaredRole) -> None:
     uid, oid = await _read_identity(connection, "role", role.name)
     if uid == role.uid:
         for new, old in await rows(connection, _RENAMED_ROLE, (role.name, oid)):
-            raise describe_renamed("role", role.name, str(new), f"ALTER ROLE {new} RENAME TO {old}")
+            raise describe_renamed("role", role.name, str(new), f"run `ALTER ROLE {new} RENAME TO {old}`")
 
 
 async def _read_identity(connection: Session, kind: str, name: str) -> tuple[str | None, int | None]:
