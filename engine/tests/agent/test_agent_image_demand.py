@@ -41,11 +41,15 @@ async def write_until_offered(writer, maker, number, engine):
     members = Members(tls=nodes.tls(names.ROLE_INSTANCE), identity="test", config=nodes.config)
 
     async def is_offered():
-        has_checkpoint = f"select from pg_control_checkpoint() where redo_lsn - '0/0' > {before}"
-        if engine == "postgresql" and await ask(writer, SPEC, f"select exists ({has_checkpoint})") != [(True,)]:
-            return False
         heard = await exchange_image_feedback(connections, ImageFeedback())
-        return heard.saves_s and heard.replayed >= end
+        if not heard.saves_s or heard.replayed < end:
+            return False
+        # The writer's control file names a checkpoint before its record has reached the volume
+        has_replayed_checkpoint = (
+            f"select redo_lsn - '0/0' > {before} and checkpoint_lsn - '0/0' < {heard.replayed} "
+            "from pg_control_checkpoint()"
+        )
+        return engine != "postgresql" or await ask(writer, SPEC, has_replayed_checkpoint) == [(True,)]
 
     with closing(Connections(members)) as connections:
         await eventually(is_offered, maker.log, seconds=DEADLINE_S, every=0.5)
