@@ -29,7 +29,6 @@ from borealis_operator.observe.expiry import first_expiry
 from borealis_operator.observe.port import Agents
 from borealis_operator.observe.source import with_origin
 from borealis_operator.observe.surroundings import SurroundingsCache
-from borealis_operator.plan.access.rerouting import rerouting_steps
 from borealis_operator.plan.actions import Action, AskPromotion
 from borealis_operator.plan.adoption.restored_disks import (
     explain_comparison,
@@ -50,6 +49,7 @@ from borealis_operator.plan.cluster.modes import (
     ShuttingDown,
 )
 from borealis_operator.plan.cluster.pass_plan import plan_pass, plan_report
+from borealis_operator.plan.cluster.rerouting import rerouting_steps
 from borealis_operator.plan.cluster.step import Pass
 from borealis_operator.plan.cluster.temporary_clones import abandon_clone
 from borealis_operator.plan.facts import Facts

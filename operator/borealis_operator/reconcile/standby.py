@@ -3,7 +3,7 @@
 A zone may fail with a writer and the leading operator in it. The readers then elect a writer before the Lease expires.
 
 Invariant: the leader may only be slow, so a standby sends no command to a pod, and makes only the writes of
-`plan.access.rerouting`.
+`plan.cluster.rerouting`.
 """
 
 import asyncio
