@@ -10,6 +10,7 @@ import pytest
 from borealis_engine.engines.postgres.testing import place
 from borealis_local.local_cluster import LocalCluster
 from borealis_local.sessions import DRIVER_ERRORS
+from borealis_manage.errors import Unavailable
 from borealis_manage.mysql_uri import parse_mysql_uri
 from borealis_manage.operations.sessions.ending import Selection, end_sessions
 from borealis_manage.operations.sessions.listing import read_sessions
@@ -67,6 +68,14 @@ def engine(request):
     return request.param
 
 
+def reaches_all_instances(local):
+    """The Service of an instance follows its readiness probe, so none may answer yet in an available cluster."""
+    try:
+        return not read_sessions(local.client(), "shop").unreachable
+    except Unavailable:
+        return False
+
+
 @contextmanager
 def running_shop(engine):
     """Run a development cluster with a reader and the user `web`."""
@@ -78,7 +87,7 @@ def running_shop(engine):
             local.ask(f"create user web {'identified by' if engine == 'mysql' else 'password'} 'secret'")
             local.ask(f"grant all on {'app.*' if engine == 'mysql' else 'schema public'} to web")
             local.until(lambda: local.healthy(1), "no reader")
-            local.until(lambda: not read_sessions(local.client(), "shop").unreachable, "an instance does not answer")
+            local.until(lambda: reaches_all_instances(local), "an instance does not answer")
             yield local
         finally:
             local.borealis("local", "down", "--purge")
