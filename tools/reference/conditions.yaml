@@ -160,7 +160,7 @@ conditions:
       false:
         SessionsBlocked: A wait has reached `spec.monitoring.thresholds.lockWait`, or one transaction has blocked other sessions for as long.
     TimeoutsRare:
-      means: Few statements fail because of a statement timeout or a lock timeout.
+      means: Few statements fail because of a timeout or a cancellation.
       false:
         StatementsTimeOut: Their share has reached `spec.monitoring.thresholds.timeoutsPercent`, and no single blocker explains them.
     LockTableSufficient:

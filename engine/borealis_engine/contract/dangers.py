@@ -66,6 +66,7 @@ class CulpritKind(StrEnum):
     READER = "reader"  # through hot standby feedback, which does not identify the reader
     USER = "user"  # all sessions of one user
     PROCESS = "process"  # a server or agent process, which users cannot terminate
+    REPLAY = "replay"  # on a reader
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -20,7 +20,8 @@ class ServerTotals:
     commits: int = 0  # read-only transactions too
     rollbacks: int = 0
     deadlocks: int = 0
-    timeouts: int = 0  # statements that a statement timeout or a lock timeout has ended
+    timeouts: int = 0  # statements that a timeout has ended. Drivers implement theirs by a cancellation
+    successes: int = 0  # with which `timeouts` are compared: clients' statements, or transactions if only those count
     buffer_hits: int = 0  # requests for a page that was in the server's memory
     buffer_misses: int = 0
     temp_files: int = 0

@@ -3,7 +3,7 @@
 import asyncio
 import json
 import math
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from types import SimpleNamespace
@@ -161,14 +161,15 @@ async def test_a_sequence_ends_with_a_column_that_refers_to_its_key(writer, key)
         SPEC,
         f"create table wide (id {key} primary key, parent bigint references wide)",
         "create table between_them (part int2, id bigint references wide, primary key (part, id))",
-        "create table narrow (wide_id int, part int2, foreign key (part, wide_id) references between_them)",
+        "create domain plain int; create domain nested plain",
+        "create table narrow (wide_id nested, part int2, foreign key (part, wide_id) references between_them)",
         "select setval('wide_id_seq', 2000000000)",
     )
     danger = await await_danger(writer, DangerReason.SEQUENCE_NEAR_END, "wide_id_seq in database app has used 93 %")
     assert danger.message.endswith("2,147,483,647 in the referencing column public.narrow.wide_id")
     await ask(writer, SPEC, "alter table narrow alter wide_id type bigint")
     await writer.until(lambda status: not status.dangers, WAIT_S)
-    await ask(writer, SPEC, "drop table narrow, between_them, wide")
+    await ask(writer, SPEC, "drop table narrow, between_them, wide", "drop domain nested, plain")
 
 
 @pytest.mark.engine("mysql")
@@ -214,6 +215,40 @@ async def timing_out(agent, setting, statement):
         await stop_tasks(client)
 
 
+@asynccontextmanager
+async def cancelling(agent, statement):
+    """Have a client repeat a statement during a block, and cancel it each time, as drivers do after their timeout."""
+
+    async def repeat():
+        async with await agent.connect(SPEC) as client, await agent.connect(SPEC) as timer:
+            [(number,)] = await (await client.execute(agent.dialect.session)).fetchall()
+            while is_wanted:
+                running = asyncio.create_task(client.execute(statement))
+                while not (await asyncio.wait([running], timeout=0.3))[0]:
+                    await timer.execute(agent.dialect.cancel, (number,))
+                with suppress(agent.dialect.cancelled_error):
+                    await running
+
+    is_wanted = True
+    async with asyncio.TaskGroup() as clients:
+        clients.create_task(repeat())
+        yield
+        is_wanted = False
+
+
+@asynccontextmanager
+async def repeating(client, statement):
+    async def repeat():
+        while is_wanted:
+            await client.execute(statement)
+
+    is_wanted = True
+    async with asyncio.TaskGroup() as clients:
+        clients.create_task(repeat())
+        yield
+        is_wanted = False
+
+
 IMPATIENT = {  # the blocker's statement, and the waiter's setting and statement
     "postgresql": [
         ("lock t", "statement_timeout = 500", "select * from t"),
@@ -246,9 +281,57 @@ async def test_timeouts_without_a_blocker_are_reported_by_a_reader_too(writer, p
         slow = ("max_execution_time = 50", "select * from t where sleep(9)")
     else:
         slow = ("statement_timeout = 50", "select pg_sleep(9)")
-    async with timing_out(reader, *slow):
-        await await_danger(reader, DangerReason.STATEMENTS_TIME_OUT)
+    replayed = "update t set n = n + 1 where i = 1"  # these commits are no successes of the reader's clients
+    async with await writer.connect(SPEC) as busy, repeating(busy, replayed):
+        for failing in (timing_out(reader, *slow), cancelling(reader, slow[1])):
+            async with failing:
+                await await_danger(reader, DangerReason.STATEMENTS_TIME_OUT)
+            await reader.until(lambda status: not status.dangers, WAIT_S)
+
+
+@pytest.mark.engine("postgresql")
+async def test_a_reader_blames_replay_for_the_writers_open_ddl(writer, pair, configure):
+    _, reader = pair
+    await configure(thresholds=Thresholds(lock_wait_s=4))
+    async with AsyncExitStack() as stack:
+        await begin(stack, writer, "alter table t add unfinished int")
+        await ask(writer, SPEC, "create table flushes_the_lock ()", "drop table flushes_the_lock")
+        async with cancelling(reader, "select * from t"):
+            danger = await await_danger(reader, DangerReason.SESSIONS_BLOCKED, "the writer's open transactions")
+    assert danger.culprit_kind == CulpritKind.REPLAY
     await reader.until(lambda status: not status.dangers, WAIT_S)
+
+
+@pytest.mark.engine("mysql")
+async def test_a_load_under_lock_tables_is_blamed(writer, configure):
+    await configure(thresholds=Thresholds(lock_wait_s=4))
+    async with AsyncExitStack() as stack:
+        loader, number = await begin(stack, writer, "lock tables t write")
+        async with repeating(loader, "update t set n = n + 1"), cancelling(writer, "select * from t"):
+            assert (await await_danger(writer, DangerReason.SESSIONS_BLOCKED, "giving up")).culprit == number
+
+
+async def test_a_long_wait_does_not_hide_the_blocker_of_other_sessions(writer, configure):
+    await configure(thresholds=Thresholds(lock_wait_s=2))
+    async with asyncio.TaskGroup() as patient, AsyncExitStack() as stack:
+        _, first = await begin(stack, writer, "update t set n = 0 where i = 1")
+        patient.create_task(ask(writer, SPEC, "update t set n = 1 where i = 1"))
+        await await_danger(writer, DangerReason.SESSIONS_BLOCKED, f"behind session {first} ")
+        _, second = await begin(stack, writer, "update t set n = 0 where i = 2")
+        async with cancelling(writer, "update t set n = 1 where i = 2"):
+            await await_danger(writer, DangerReason.SESSIONS_BLOCKED, f"behind session {second} ")
+
+
+@pytest.mark.engine("mysql")
+async def test_waits_in_get_lock_are_no_timeouts(writer, dialect):
+    before = (await await_metric(writer, "statements_timed_out_total"))["statements_timed_out_total"]
+    async with AsyncExitStack() as stack:
+        await begin(stack, writer, "select get_lock('leader', 0)")
+        for statement in [*["select GET_LOCK('leader', 9) from t"] * 3, "select * from t where sleep(9)"]:
+            with suppress(dialect.error):
+                await ask(writer, SPEC, "set max_execution_time = 50", statement)
+    after = await await_metric(writer, "statements_timed_out_total", before + 1)
+    assert after["statements_timed_out_total"] == before + 1
 
 
 async def test_a_queue_that_moves_is_no_danger(writer, configure, engine):

@@ -31,9 +31,10 @@ _STARTUP_ENDED: Final = re.compile(r"LOG:  \w+: startup process \(PID \d+\) (exi
 # A PANIC, and the postmaster's message about a child whose end stops the server (LogChildExit, postmaster.c)
 _CRASH: Final = re.compile(r"PANIC:  |LOG:  \w+: .* \(PID \d+\) was terminated by signal ")
 _NO_SPACE: Final = re.compile(r'(?m)^FATAL:  53100: could not \w+ (to )?file "pg_wal/')  # XLogFileInit, xlog.c
-# A timeout with the further lines of its message (ProcessInterrupts, postgres.c). NOWAIT has another text
+# A timeout or a cancellation, with its further lines (ProcessInterrupts, postgres.c). NOWAIT has another text
 _TIMEOUT: Final = re.compile(
-    r"(?m)^ERROR:  \w+: canceling statement due to (?:statement|lock) timeout.*"
+    r"(?m)^(?:ERROR:  \w+: canceling statement due to (?:statement timeout|lock timeout|user request)"
+    r"|FATAL:  \w+: terminating connection due to transaction timeout).*"
     r"(?:\n(?:\t|(?:QUERY|CONTEXT|LOCATION|STATEMENT):).*)*"
 )
 _ADVISORY_LOCK: Final = re.compile(r"(?i)pg_advisory_(xact_)?lock")
@@ -65,8 +66,8 @@ def hide_passwords(text: str) -> str:
 
 
 def count_timeouts(text: str) -> int:
-    """Count the statements in a log excerpt that have timed out, except those that ask for an advisory lock."""
-    if " timeout" not in text:
+    """Count the statements in a log excerpt that have timed out or were cancelled, except for advisory locks."""
+    if " due to " not in text:
         return 0
     return sum(not _ADVISORY_LOCK.search(message) for message in _TIMEOUT.findall(text))
 

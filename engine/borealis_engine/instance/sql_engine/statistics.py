@@ -29,6 +29,13 @@ class Culprit:
     is_certain: bool = True
 
 
+class LockWait(NamedTuple):
+    """A session that waits for a lock."""
+
+    session: int
+    seconds: float
+
+
 class ClientGroup(NamedTuple):
     """The sessions with one user, database and application."""
 
@@ -91,8 +98,11 @@ class StatisticsSource(Protocol):
     async def find_oldest_database(self, *, by_multixacts: bool) -> str:
         """Return the database that is nearest to wraparound; empty if the engine has none."""
 
-    async def find_blocker(self) -> Culprit | None:
-        """Return the root blocker of the session that has waited longest for a lock; None if it is not known."""
+    async def list_lock_waits(self) -> Sequence[LockWait]:
+        """Return the clients' sessions that wait for a lock other than an advisory one, longest wait first."""
+
+    async def find_blocker(self, session: int) -> Culprit | None:
+        """Return the root blocker of a session that waits for a lock; None if it is not known."""
 
     async def find_largest_group(self) -> ClientGroup | None:
         """Return the clients with the most connections; None if there is no client."""

@@ -3,7 +3,6 @@
 import asyncio
 from dataclasses import replace
 from types import SimpleNamespace
-from unittest.mock import AsyncMock
 
 import pytest
 from borealis_engine.contract.dangers import CulpritKind, DangerReason
@@ -18,7 +17,14 @@ from borealis_engine.instance.agent.statistics.context import CollectionContext
 from borealis_engine.instance.agent.statistics.sampling import FigureSampler
 from borealis_engine.instance.agent.statistics.sequences import BATCH, BATCHES, SequenceScan
 from borealis_engine.instance.agent.statistics.survey import measure_folders
-from borealis_engine.instance.sql_engine.statistics import ClientGroup, Culprit, LimitUse, SequenceBatch, SequenceUse
+from borealis_engine.instance.sql_engine.statistics import (
+    ClientGroup,
+    Culprit,
+    LimitUse,
+    LockWait,
+    SequenceBatch,
+    SequenceUse,
+)
 from borealis_engine.service.host.errors import StatementFailed
 
 SESSION = Culprit(kind=CulpritKind.SESSION, name="7", seconds=1.0)
@@ -31,6 +37,7 @@ class Source:
     def __init__(self):
         self.figures = ServerFigures()
         self.holders = []
+        self.waits = []  # the seconds and the blocker of each, longest first
         self.ratios = {}
         self.batches = 0
         self.now = 0.0
@@ -44,10 +51,16 @@ class Source:
     async def find_oldest_database(self, *, by_multixacts):
         return "locks" if by_multixacts else "app"
 
-    async def find_blocker(self):
+    async def list_lock_waits(self):
+        return [LockWait(session, seconds) for session, (seconds, _) in enumerate(self.waits)]
+
+    async def find_blocker(self, session):
+        return self.waits[session][1]
+
+    async def find_largest_group(self):
         return None
 
-    find_largest_group = find_temp_user = find_lock_user = find_blocker
+    find_temp_user = find_lock_user = find_largest_group
 
     async def list_limit_uses(self):
         return []
@@ -126,6 +139,10 @@ XA = Culprit(kind=CulpritKind.PREPARED, name="xa")
         pytest.param([XA] * 3, [0] * 3, 0, "..B", id="one XA transaction"),
         pytest.param([replace(XA, name="")] * 3, [0] * 3, 0, "...", id="any XA transactions"),
         pytest.param([SESSION] * 4, [0] * 4, 100, "....", id="short transactions of one session"),
+        pytest.param([SESSION] * 4, [1] * 4, 9999, "..BB", id="a job in batches"),
+        pytest.param([replace(SESSION, seconds=None)] * 4, [1] * 4, 9999, "..BB", id="locks without a transaction"),
+        pytest.param([replace(SESSION, seconds=0.01)] * 4, [1] * 4, 9999, "....", id="a hot row beside timeouts"),
+        pytest.param([SESSION, None, None, SESSION], [1] * 4, 9999, "....", id="a session that blocks now and then"),
         pytest.param([OLD, None, None], [0] * 3, 100, "...", id="one wait behind an old transaction"),
         pytest.param([None] * 6, [9, 0, 9, 9, 0, 0], 100, "...TT.", id="timeouts"),
         pytest.param([None] * 3, [900, 900, 0], 100, "...", id="a burst of timeouts"),
@@ -140,11 +157,25 @@ async def test_short_waits_are_judged_by_their_blocker_and_by_timeouts(
     letters = {"SessionsBlocked": "B", "StatementsTimeOut": "T"}
     seen = ""
     for number, blocker in enumerate(blockers, 1):
-        context.source.find_blocker = AsyncMock(return_value=blocker)
-        totals = ServerTotals(commits=number * commits, timeouts=sum(timeouts[:number]))
+        context.source.waits = [(0.0, blocker)]
+        totals = ServerTotals(successes=number * commits, timeouts=sum(timeouts[:number]))
         found = await sample(now=15 * number, totals=totals, lock_waits=1, oldest_transaction_s=600)
         seen += "".join(letters[each.reason] for each in found) or "."
     assert seen == expected
+
+
+async def test_a_finished_load_does_not_hide_later_timeouts(sample, monkeypatch):
+    monkeypatch.setattr(sampling, "PROBE_S", 0)
+    found = [await sample(totals=ServerTotals(successes=10**6, timeouts=timeouts)) for timeouts in (0, 2, 4, 6)]
+    assert [[each.reason for each in dangers] for dangers in found] == [[], [], [], ["StatementsTimeOut"]]
+
+
+@pytest.mark.parametrize(("victims", "words"), [(4, "4 sessions wait"), (500, "about 438 sessions wait")])
+async def test_the_blocker_with_the_most_waiters_comes_first(sample, context, victims, words):
+    context.source.waits = [(100.0, OLD), *[(40.0, replace(OLD, name="8"))] * victims]
+    found = await sample(lock_waits=1 + victims, longest_lock_wait_s=100)
+    assert [each.culprit for each in found] == ["8", "7"]
+    assert found[0].message.startswith(f"{words} for locks; the longest wait has lasted 40 s")
 
 
 def test_only_unwanted_timeouts_are_counted_in_the_server_log():
@@ -159,7 +190,9 @@ def test_only_unwanted_timeouts_are_counted_in_the_server_log():
         render('55P03: could not obtain lock on relation "t"', "lock t nowait"),
         render("57014: canceling statement due to user request", f"select '\n\tERROR:  {timeout}'"),
     ]
-    assert count_timeouts("".join(messages)) == 2
+    assert [count_timeouts(each) for each in messages] == [1, 1, 0, 0, 1]
+    assert count_timeouts("".join(messages)) == 3
+    assert count_timeouts("FATAL:  25P04: terminating connection due to transaction timeout\n") == 1
 
 
 def test_the_fullest_connection_limit_comes_first():

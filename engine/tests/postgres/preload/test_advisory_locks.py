@@ -3,6 +3,7 @@
 import psycopg
 import pytest
 from borealis_engine.engines.postgres.sql.session import rows, session
+from borealis_engine.engines.postgres.statistics.figures import read_figures
 
 from .test_light_checkpoints import binaries, image, pytestmark, run, writer
 
@@ -34,3 +35,19 @@ async def test_advisory_locks_cannot_fill_the_lock_table(writer, jit_above_cost)
             await holder.execute("select pg_advisory_unlock_all()")
             released = "select from generate_series(1, 100000) i where pg_try_advisory_lock(i) <> pg_advisory_unlock(i)"
             assert await rows(other, released) == []
+
+
+@pytest.mark.long
+async def test_a_lock_that_sessions_share_takes_one_entry_for_two_of_them(writer):
+    address = writer.server.sql_address
+    shared = """
+        select count(pg_advisory_lock_shared(i))
+        from generate_series(1, 600 * current_setting('max_locks_per_transaction')::int * 7 / 10) i
+    """
+    async with session(address) as one, session(address) as two, session(address) as three:
+        await one.execute(shared)
+        await two.execute(shared)
+        assert (await read_figures(one)).lock_table_ratio == pytest.approx(0.7, abs=0.01)
+        with pytest.raises(psycopg.errors.OutOfMemory, match="too many advisory locks"):
+            await three.execute(shared)
+        assert (await read_figures(one)).lock_table_ratio == pytest.approx(0.9, abs=0.02)

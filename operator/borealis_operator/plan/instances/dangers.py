@@ -68,6 +68,7 @@ def _advise(facts: Facts, pod: Pod, danger: Danger) -> str:
         CulpritKind.PREPARED: (
             f"unless its coordinator has committed it: `borealis sessions {cluster} --rollback-prepared {name}`"
         ),
+        CulpritKind.REPLAY: f"end the writer's transaction that has run DDL or LOCK: `borealis sessions {cluster}`",
         CulpritKind.SLOT: (
             f"start the consumer, or drop the slot: "
             f"`borealis sql {cluster} -c \"select borealis_drop_replication_slot('{name}')\"`"

@@ -75,11 +75,11 @@ async def test_pods_that_cannot_talk_are_named_and_nothing_is_replaced_until_the
 
 
 async def test_a_pod_that_is_too_new_asks_for_a_later_operator(running: Stage) -> None:
-    report_release(running, max(Level) + 2, (9, 10), only=VICTIM)
+    report_release(running, max(Level) + 2, (10, 11), only=VICTIM)
     await running.settle()
     assert compatible(running) == ("False", "OperatorOutdated")
     assert (
-        f"9 and 10 of the log protocol, and this release 6 and 7 and 8: {VICTIM};"
+        f"10 and 11 of the log protocol, and this release 6 and 7 and 8 and 9: {VICTIM};"
         in told(running)["PodsCompatible"]["message"]
     )
 

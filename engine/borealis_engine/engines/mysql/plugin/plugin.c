@@ -42,7 +42,8 @@ static struct audit_hooks audit = {
 };
 
 static struct status_variable status[] = {
-    {.name = "Borealis_lock_timeouts", .value = &lock_timeouts, .type = UNSIGNED_64_BITS, .scope = GLOBAL_SCOPE},
+    {.name = "Borealis_successes", .value = &successes, .type = UNSIGNED_64_BITS, .scope = GLOBAL_SCOPE},
+    {.name = "Borealis_timeouts", .value = &timeouts, .type = UNSIGNED_64_BITS, .scope = GLOBAL_SCOPE},
     {0},
 };
 

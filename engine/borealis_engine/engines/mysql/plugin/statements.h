@@ -4,8 +4,8 @@
 #define BOREALIS_STATEMENTS_H
 #include "mysqld.h"
 
-/* Statements of clients that have failed with LOCK_TIMEOUT. mysqld has a counter only for row locks. */
-extern _Atomic unsigned long long lock_timeouts;
+/* Statements of clients. mysqld's own counters omit most timeouts, and include replay and the agent. */
+extern _Atomic unsigned long long successes, timeouts;
 
 void configure_statements(void);
 int on_statement(struct thread *, const struct statement_event *);

@@ -8,13 +8,12 @@ from borealis_engine.contract.mysql_names import render_xid
 from borealis_engine.contract.mysql_waits import FLUSH_WAITS, ROW_HOLDERS
 from borealis_engine.engines.mysql.sql.session import Sessions
 from borealis_engine.engines.mysql.statistics.figures import CLIENTS
-from borealis_engine.instance.sql_engine.statistics import ClientGroup, Culprit, LimitUse
+from borealis_engine.instance.sql_engine.statistics import ClientGroup, Culprit, LimitUse, LockWait
 
 MOST_HOPS: Final = 8  # along a chain of waits
 MOST_PREPARED: Final = 1000
-_LONGEST_WAIT: Final = (
-    f"select id, thread_id, trx_id from {CLIENTS} where wait_s is not null order by wait_s desc limit 1"
-)
+_LOCK_WAITS: Final = f"select id, wait_s from {CLIENTS} where wait_s is not null order by wait_s desc, id"
+_WAITER: Final = f"select thread_id, trx_id from {CLIENTS} where id = %s and wait_s is not null"
 _ROW_HOLDERS: Final = f"""
     select trx_mysql_thread_id from information_schema.innodb_trx join ({ROW_HOLDERS}) waits on holder = trx_id
 """
@@ -64,12 +63,17 @@ async def list_holders(sessions: Sessions) -> list[Culprit]:
     return [*oldest, *await _list_prepared(sessions)]
 
 
-async def find_blocker(sessions: Sessions) -> Culprit | None:
-    """Return the root blocker of the longest lock wait, or None if it is not a client or a prepared transaction."""
-    waiters = await sessions.rows(_LONGEST_WAIT)
+async def list_lock_waits(sessions: Sessions) -> list[LockWait]:
+    """Return the sessions that wait for a lock, longest wait first."""
+    return [LockWait(number, max(seconds, 0)) for number, seconds in await sessions.rows(_LOCK_WAITS)]
+
+
+async def find_blocker(sessions: Sessions, number: int) -> Culprit | None:
+    """Return the root blocker of session `number`, or None if it is not a client or a prepared transaction."""
+    waiters = await sessions.rows(_WAITER, (number,))
     if not waiters:
         return None
-    [(number, thread, transaction)] = waiters
+    [(thread, transaction)] = waiters
     for _ in range(MOST_HOPS):
         holders = await _list_ahead(sessions, number, thread, transaction)
         if 0 in holders:  # a prepared transaction has no session, and InnoDB does not show its XID

@@ -34,7 +34,7 @@ _COUNTERS: Final = """
     where variable_name in (
         'Threads_connected', 'Created_tmp_files', 'Created_tmp_disk_tables', 'Innodb_buffer_pool_read_requests',
         'Innodb_buffer_pool_reads', 'Innodb_rows_read', 'Innodb_rows_inserted', 'Innodb_rows_updated',
-        'Innodb_rows_deleted', 'Max_execution_time_exceeded', 'Borealis_lock_timeouts'
+        'Innodb_rows_deleted', 'Borealis_timeouts', 'Borealis_successes'
     )
     union all select name, count from information_schema.innodb_metrics
         where name in ('lock_deadlocks', 'trx_rollbacks', 'trx_rseg_history_len')
@@ -57,7 +57,8 @@ async def read_figures(sessions: Sessions, pid: int) -> ServerFigures:
         commits=counted["transactions"] - counted["trx_rollbacks"],
         rollbacks=counted["trx_rollbacks"],
         deadlocks=counted["lock_deadlocks"],
-        timeouts=counted["max_execution_time_exceeded"] + counted["borealis_lock_timeouts"],
+        timeouts=counted["borealis_timeouts"],
+        successes=counted["borealis_successes"],
         buffer_hits=counted["innodb_buffer_pool_read_requests"] - counted["innodb_buffer_pool_reads"],
         buffer_misses=counted["innodb_buffer_pool_reads"],
         temp_files=counted["created_tmp_files"] + counted["created_tmp_disk_tables"],

@@ -8,7 +8,14 @@ from borealis_engine.contract.statistics import ServerFigures
 from borealis_engine.engines.mysql.sql.session import Sessions
 from borealis_engine.engines.mysql.statistics import culprits, monitor, schemas
 from borealis_engine.engines.mysql.statistics.figures import COUNT_ROLLBACKS, read_figures
-from borealis_engine.instance.sql_engine.statistics import ClientGroup, Culprit, LimitUse, MonitorSession, SequenceBatch
+from borealis_engine.instance.sql_engine.statistics import (
+    ClientGroup,
+    Culprit,
+    LimitUse,
+    LockWait,
+    MonitorSession,
+    SequenceBatch,
+)
 
 
 class MysqlStatistics:
@@ -39,9 +46,13 @@ class MysqlStatistics:
         """Return an empty string: InnoDB's 48-bit transaction IDs pose no wraparound risk."""
         return ""
 
-    async def find_blocker(self) -> Culprit | None:
-        """Return the root blocker of the longest wait for a row lock or a metadata lock."""
-        return await culprits.find_blocker(self._sessions)
+    async def list_lock_waits(self) -> Sequence[LockWait]:
+        """Return the waits for row locks, metadata locks and flushes."""
+        return await culprits.list_lock_waits(self._sessions)
+
+    async def find_blocker(self, session: int) -> Culprit | None:
+        """Return the root blocker of a session."""
+        return await culprits.find_blocker(self._sessions, session)
 
     async def find_largest_group(self) -> ClientGroup | None:
         """Return the user and database with the most client connections."""

@@ -8,6 +8,8 @@
 #include "preload.h"
 
 #include <stdbool.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
@@ -28,12 +30,14 @@ struct builtin { /* FmgrBuiltin (utils/fmgrtab.h) */
   sql_function *function;
 };
 
-struct lock_list { /* LockData (storage/lock.h) */
+struct held_lock { /* LockInstanceData (storage/lock.h) */
+  uint8_t tag[15], method;
+  uint64_t holder[5];
+};
+
+struct lock_list { /* LockData */
   int count;
-  struct { /* LockInstanceData */
-    uint8_t tag[15], method;
-    uint64_t holder[5];
-  } *locks;
+  struct held_lock *locks;
 };
 
 extern struct builtin fmgr_builtins[] __attribute__((weak));
@@ -56,13 +60,23 @@ static int64_t find_share(int percent) {
   return (int64_t)max_locks_per_xact * (MaxConnections + max_prepared_xacts) * percent / 100;
 }
 
+static int compare_tags(const void *one, const void *other) {
+  return memcmp(one, other, sizeof ((struct held_lock *)0)->tag);
+}
+
+/* Return the entries that advisory locks take. The table has space for twice as many holders as locked objects. */
 static int count_advisory_locks(void) {
   struct lock_list *list = GetLockStatusData();
-  int count = 0;
-  for (int at = 0; at < list->count; at++) count += list->locks[at].method == ADVISORY;
-  pfree(list->locks);
+  struct held_lock *locks = list->locks;
+  int holders = 0;
+  for (int at = 0; at < list->count; at++)
+    if (locks[at].method == ADVISORY) locks[holders++] = locks[at];
+  qsort(locks, holders, sizeof *locks, compare_tags);
+  int objects = 0;
+  for (int at = 0; at < holders; at++) objects += !at || compare_tags(&locks[at - 1], &locks[at]);
+  pfree(locks);
   pfree(list);
-  return count;
+  return objects > holders / 2 ? objects : holders / 2;
 }
 
 static void refuse_advisory_lock(void) {

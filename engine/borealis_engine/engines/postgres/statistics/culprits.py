@@ -11,14 +11,15 @@ from borealis_engine.contract.dangers import CulpritKind
 from borealis_engine.contract.names import SUPERUSER
 from borealis_engine.engines.postgres.settings import STANDBY_NAME
 from borealis_engine.engines.postgres.sql.session import Params, Session, rows
-from borealis_engine.engines.postgres.statistics.figures import find_longest_wait
 from borealis_engine.instance.sql_engine.statistics import ClientGroup, Culprit, LimitUse
 
 MOST_HOPS: Final = 16  # along a chain of waits; each call of pg_blocking_pids stops the lock manager for a moment
 # These three have the columns that `_read_culprits` expects
 _SESSIONS: Final = f"""
-    select case when usename <> '{SUPERUSER}' then '{CulpritKind.SESSION}' else '{CulpritKind.PROCESS}' end,
-        textsend(case when usename <> '{SUPERUSER}' then pid::text else backend_type || ' process' end),
+    select case when usename <> '{SUPERUSER}' then '{CulpritKind.SESSION}'
+            when backend_type = 'startup' then '{CulpritKind.REPLAY}' else '{CulpritKind.PROCESS}' end,
+        textsend(case when usename <> '{SUPERUSER}' then pid::text
+            when backend_type = 'startup' then backend_type else backend_type || ' process' end),
         namesend(usename), namesend(datname), application_name, host(client_addr), state,
         extract(epoch from now() - xact_start)::float8, greatest(age(backend_xid), age(backend_xmin)) as xid_age,
         null::text
@@ -97,11 +98,8 @@ async def find_session(connection: Session, pid: int) -> Culprit | None:
     return next(iter(await _read_culprits(connection, f"{_SESSIONS} where pid = %s", (pid,))), None)
 
 
-async def find_blocker(connection: Session) -> Culprit | None:
-    """Return the root blocker of the longest lock wait, or None if the wait has ended."""
-    waiter, _ = await find_longest_wait(connection)
-    if not waiter:
-        return None
+async def find_blocker(connection: Session, waiter: int) -> Culprit | None:
+    """Return the root blocker of the process `waiter`, or None if its wait has ended."""
     for _ in range(MOST_HOPS):
         found: list[Any] = await rows(connection, _NEXT_BLOCKER, (waiter,))
         if not found:

@@ -14,6 +14,7 @@ from borealis_engine.contract.names import SUPERUSER
 from borealis_engine.contract.statistics import ServerFigures, ServerTotals
 from borealis_engine.engines.postgres.settings import RESERVED
 from borealis_engine.engines.postgres.sql.session import Session, rows
+from borealis_engine.instance.sql_engine.statistics import LockWait
 
 TEMPORARY: Final = "base/pgsql_tmp"
 MOST_FILES: Final = 10_000  # that are measured; a hash join may have a million
@@ -22,6 +23,13 @@ IS_VALID: Final = "datconnlimit <> -2"  # of pg_database: no DROP DATABASE was i
 # Applications wait for advisory locks on purpose, as in the election of a leader
 IS_WAITING: Final = "wait_event_type = 'Lock' and wait_event <> 'advisory'"
 _OWNER: Final = re.compile(r"pgsql_tmp(\d+)\.")  # of a file, or of the folder that parallel workers share (fd.c)
+# The table has space for twice as many holders as locked objects (lock.c)
+_LOCK_ENTRIES: Final = """
+    select greatest(count(*), sum(holders) / 2) from (
+        select count(*) as holders from pg_lock_status() where not fastpath
+        group by locktype, database, relation, page, tuple, virtualxid, transactionid, classid, objid, objsubid
+    ) objects
+"""
 _FIGURES: Final = f"""
     select to_json(totals), to_json(figures) from (
         select sum(xact_commit) as commits, sum(xact_rollback) as rollbacks, sum(deadlocks) as deadlocks,
@@ -38,7 +46,7 @@ _FIGURES: Final = f"""
             greatest(extract(epoch from now() - min(coalesce(query_start, xact_start))
                 filter (where of_user and {IS_WAITING})), 0) as longest_lock_wait_s,
             greatest(extract(epoch from now() - min(xact_start) filter (where of_user)), 0) as oldest_transaction_s,
-            (select count(*) from pg_lock_status() where not fastpath)
+            ({_LOCK_ENTRIES})
                 / current_setting('max_locks_per_transaction')::float8
                 / (current_setting('max_connections')::int + current_setting('max_prepared_transactions')::int)
                 as lock_table_ratio,
@@ -49,12 +57,12 @@ _FIGURES: Final = f"""
     ) figures
 """
 # Locks of the listed types are released within the statement, so parallel loads wait for them all the time
-_LONGEST_WAIT: Final = f"""
+_LOCK_WAITS: Final = f"""
     select pid, extract(epoch from now() - waitstart)::float8 from pg_locks join pg_stat_activity using (pid)
     where waitstart is not null and {IS_WAITING} and usename <> '{SUPERUSER}'
         and (locktype not in ('extend', 'page', 'spectoken') or waitstart < now() - interval '{SHORT_WAIT_S} s')
         and exists (select from pg_stat_get_activity(null) where {IS_WAITING})
-    order by waitstart limit 1
+    order by waitstart
 """
 
 
@@ -65,15 +73,14 @@ async def read_figures(connection: Session) -> ServerFigures:
     figures = ServerFigures(totals=ServerTotals(**totals), **others)
     if figures.longest_lock_wait_s < SHORT_WAIT_S:
         return figures
-    _, seconds = await find_longest_wait(connection)
-    return replace(figures, longest_lock_wait_s=max(seconds, 0.0))
+    waits = await list_lock_waits(connection)
+    return replace(figures, longest_lock_wait_s=waits[0].seconds if waits else 0.0)
 
 
-async def find_longest_wait(connection: Session) -> tuple[int, float]:
-    """Return the process that has waited longest for a lock, and the seconds; zeros if none waits."""
-    found: list[Any] = await rows(connection, _LONGEST_WAIT)
-    pid, seconds = found[0] if found else (0, 0.0)
-    return pid, seconds
+async def list_lock_waits(connection: Session) -> list[LockWait]:
+    """Return the processes that wait for a lock, longest wait first."""
+    found: list[Any] = await rows(connection, _LOCK_WAITS)
+    return [LockWait(pid, max(seconds, 0.0)) for pid, seconds in found]
 
 
 def measure_temp_files(data: Path) -> Counter[int]:

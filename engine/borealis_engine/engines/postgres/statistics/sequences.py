@@ -30,8 +30,8 @@ _NARROWEST: Final = """
         ) dependents, lateral (select * from pg_constraint where oid = objid offset 0) keys
         where classid = 'pg_constraint'::regclass and confrelid = relation and number = any(confkey)
     )
-    select case (select coalesce(nullif(typbasetype, 0), oid) from pg_type where oid = atttypid)
-            when 'int2'::regtype then 32767 when 'int4'::regtype then 2147483647 end as widest,
+    select case (select typoutput from pg_type where oid = atttypid) -- that of a domain is its base type's
+            when 'int2out'::regproc then 32767 when 'int4out'::regproc then 2147483647 end as widest,
         case when refers then relation::regclass::text || '.' || quote_ident(attname) end as referrer
     from fed, lateral (select * from pg_attribute where attrelid = relation and attnum = number offset 0) attributes
     order by widest, refers, relation limit 1

@@ -9,16 +9,29 @@ from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from borealis_engine.contract.monitoring import MONITOR_ROLE, MetricQuery
+from borealis_engine.contract.names import SUPERUSER
 from borealis_engine.contract.statistics import ServerFigures
 from borealis_engine.engines.postgres.serverlog import count_timeouts
 from borealis_engine.engines.postgres.sql.session import Session, SqlAddress, rows, session, sql_errors
 from borealis_engine.engines.postgres.statistics import culprits, monitor
-from borealis_engine.engines.postgres.statistics.figures import IS_VALID, measure_temp_files, read_figures
+from borealis_engine.engines.postgres.statistics.figures import (
+    IS_VALID,
+    list_lock_waits,
+    measure_temp_files,
+    read_figures,
+)
 from borealis_engine.engines.postgres.statistics.sequences import read_sequences
-from borealis_engine.instance.sql_engine.statistics import ClientGroup, Culprit, LimitUse, MonitorSession, SequenceBatch
+from borealis_engine.instance.sql_engine.statistics import (
+    ClientGroup,
+    Culprit,
+    LimitUse,
+    LockWait,
+    MonitorSession,
+    SequenceBatch,
+)
 
 _DATABASES: Final = f"""
     select namesend(datname), oid, datallowconn from pg_database where not datistemplate and {IS_VALID} order by oid
@@ -26,6 +39,11 @@ _DATABASES: Final = f"""
 _OLDEST: Final = f"""
     select namesend(datname) from pg_database where {IS_VALID}
     order by case when %s then mxid_age(datminmxid) else age(datfrozenxid) end desc, oid desc limit 1
+"""
+_OWN_DATABASE: Final = f"""
+    select xact_commit, exists (
+        select from pg_stat_activity where datname = 'postgres' and client_port > 0 and usename <> '{SUPERUSER}'
+    ) from pg_stat_database where datname = 'postgres'
 """
 _TERMINATE: Final = "select pg_terminate_backend(pid) from pg_stat_activity where pid = %s and usename = %s"
 
@@ -44,6 +62,8 @@ class PostgresStatistics:
         self._temp_files = Counter[int]()  # bytes by process, at the last `read_figures`
         self._closed = set[str]()  # databases that allowed no connections at the last `list_databases`
         self._timeouts = 0
+        self._home_commits = 0  # in the database `postgres`, at the last `read_figures`
+        self._own_commits = 0  # those of them that no client has made
 
     def note_log(self, text: str) -> None:
         """Count the timeouts in the next lines of the server log. No statistics view has them."""
@@ -53,8 +73,9 @@ class PostgresStatistics:
         """Read the cumulative statistics and the activity, and measure the temporary files."""
         async with self._session() as connection:
             figures = await read_figures(connection)
+            await self._count_own_commits(connection)
         self._temp_files = await asyncio.to_thread(measure_temp_files, self._data)
-        totals = replace(figures.totals, timeouts=self._timeouts)
+        totals = replace(figures.totals, timeouts=self._timeouts, successes=figures.totals.commits - self._own_commits)
         return replace(figures, totals=totals, temp_used_bytes=self._temp_files.total())
 
     async def list_holders(self) -> Sequence[Culprit]:
@@ -68,10 +89,15 @@ class PostgresStatistics:
             [(name,)] = await rows(connection, _OLDEST, (by_multixacts,))
         return culprits.decode_name(name)
 
-    async def find_blocker(self) -> Culprit | None:
-        """Return the root blocker of the longest lock wait, using pg_blocking_pids."""
+    async def list_lock_waits(self) -> Sequence[LockWait]:
+        """Return the waits in pg_locks."""
         async with self._session() as connection:
-            return await culprits.find_blocker(connection)
+            return await list_lock_waits(connection)
+
+    async def find_blocker(self, session: int) -> Culprit | None:
+        """Return the root blocker of a session, using pg_blocking_pids."""
+        async with self._session() as connection:
+            return await culprits.find_blocker(connection, session)
 
     async def find_largest_group(self) -> ClientGroup | None:
         """Return the user, database and application with the most client connections."""
@@ -122,6 +148,14 @@ class PostgresStatistics:
     def open_monitor(self, query: MetricQuery) -> AbstractAsyncContextManager[MonitorSession]:
         """Open a session of the monitoring role for `query`, using peer authentication."""
         return monitor.open_monitor(self._sql_address, query, self._end_monitor)
+
+    async def _count_own_commits(self, connection: Session) -> None:
+        """Count the agent's polls, which would hide the timeouts of a few clients. Clients may share its database."""
+        found: list[Any] = await rows(connection, _OWN_DATABASE)
+        [(commits, has_clients)] = found
+        if not has_clients:
+            self._own_commits += commits - self._home_commits
+        self._home_commits = commits
 
     async def _end_monitor(self, pid: int) -> None:
         async with self._session() as connection:

@@ -36,9 +36,9 @@ class CollectionContext:
         return self.settings().enabled and self.role() in (Role.READER, Role.WRITER)
 
     async def await_sample(self) -> None:
-        """Sleep until the next sample is due."""
+        """Sleep until the next sample is due. An idle instance samples less often, unless a warning is yet to end."""
         interval = self.settings().interval_s
-        await sleep_or_rest(interval, rest_s=AT_REST * interval)
+        await sleep_or_rest(interval, rest_s=interval if self.collected.dangers else AT_REST * interval)
 
     @contextmanager
     def attempting(self, step: CollectionStep) -> Iterator[None]:

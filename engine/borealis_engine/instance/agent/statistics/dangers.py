@@ -10,6 +10,7 @@ from borealis_engine.contract.dangers import CulpritKind, Danger, DangerReason
 from borealis_engine.contract.monitoring import Thresholds
 from borealis_engine.contract.statistics import STOP_AGE, ServerFigures
 from borealis_engine.contract.text import escape_line
+from borealis_engine.instance.agent.statistics.lock_queues import LockQueue
 from borealis_engine.instance.sql_engine.statistics import ClientGroup, Culprit, LimitUse, SequenceUse
 
 IMMINENT_AGE: Final = 1_800_000_000  # vacuum's failsafe has begun at 1.6 billion, and has not helped
@@ -26,6 +27,7 @@ _TITLES: Final = {
     CulpritKind.READER: "a transaction on a reader",
     CulpritKind.USER: "user {}",
     CulpritKind.PROCESS: "the server's {}",
+    CulpritKind.REPLAY: "replay, which holds the exclusive locks of the writer's open transactions",
 }
 
 
@@ -105,22 +107,24 @@ def describe_limit_uses(uses: Sequence[LimitUse], limits: Thresholds) -> list[Da
     return found
 
 
-def describe_lock_waits(figures: ServerFigures, blocker: Culprit | None) -> Danger:
+def describe_lock_waits(queue: LockQueue) -> Danger:
     """Build the warning about lock waits: how many sessions wait, and which one blocks them."""
-    waiters = "1 session waits" if figures.lock_waits == 1 else f"{figures.lock_waits} sessions wait"
-    state = f"{waiters} for locks; the longest wait has lasted {_round_time(figures.longest_lock_wait_s)}"
+    blocker = queue.blocker
+    count = f"about {queue.waiters}" if queue.is_estimate else str(queue.waiters)
+    waiters = f"{count} session waits" if queue.waiters == 1 else f"{count} sessions wait"
+    state = f"{waiters} for locks; the longest wait has lasted {_round_time(queue.longest_wait_s)}"
     return _blame(DangerReason.SESSIONS_BLOCKED, f"{state}, behind {_name(blocker)}" if blocker else state, blocker)
 
 
 def describe_blocker(blocker: Culprit, seconds: float) -> Danger:
-    """Build the warning about a transaction behind which the waiters time out, or are cancelled."""
+    """Build the warning about a blocker behind which the waiters time out, or are cancelled."""
     message = f"for {_round_time(seconds)}, sessions have been giving up their waits for locks behind {_name(blocker)}"
     return _blame(DangerReason.SESSIONS_BLOCKED, message, blocker)
 
 
 def describe_timeouts(timeouts: int, samples: int) -> Danger:
     """Build the warning about timeouts that no single blocker explains."""
-    message = f"{_round_count(timeouts)} statements have timed out in the last {samples} sampling intervals"
+    message = f"{_round_count(timeouts)} statements have timed out or were cancelled in the last {samples} samples"
     return _blame(DangerReason.STATEMENTS_TIME_OUT, message, None)
 
 

@@ -30,7 +30,7 @@ _COUNTERS: Final = {  # the field of `ServerTotals`, and its meaning
     "transactions_committed": ("commits", "Committed transactions, including read-only ones and those of the agent."),
     "transactions_rolled_back": ("rollbacks", "Transactions that were rolled back."),
     "deadlocks": ("deadlocks", "Deadlocks that the server has detected."),
-    "statements_timed_out": ("timeouts", "Statements that a statement timeout or a lock timeout has ended."),
+    "statements_timed_out": ("timeouts", "Statements that have timed out, or were cancelled."),
     "buffer_hits": ("buffer_hits", "Requests for a page that was in the server's buffers."),
     "buffer_misses": ("buffer_misses", "Requests for a page that the server had to read from a file."),
     "temp_files": ("temp_files", "Temporary files that were created; on MySQL also temporary tables on disk."),

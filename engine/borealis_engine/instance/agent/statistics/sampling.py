@@ -10,16 +10,16 @@ from borealis_engine.contract.dangers import CulpritKind, Danger
 from borealis_engine.contract.statistics import ServerFigures, ServerTotals
 from borealis_engine.contract.status import Role
 from borealis_engine.instance.agent.statistics import dangers
-from borealis_engine.instance.agent.statistics.blocking import BlockingHistory, Outcomes
+from borealis_engine.instance.agent.statistics.blocking import BRIEF_S, BlockingHistory, Outcomes
 from borealis_engine.instance.agent.statistics.collected import CollectionStep
 from borealis_engine.instance.agent.statistics.context import CollectionContext
+from borealis_engine.instance.agent.statistics.lock_queues import LockQueue, list_lock_queues
 from borealis_engine.instance.sql_engine.statistics import Culprit
 from borealis_engine.service.host.disk_space import DiskSpace
 from borealis_engine.volume.transport.tasks import STEP_S, expect_within
 
 PROBE_S: Final = 0.15  # InnoDB refreshes its list of transactions only after 0.1 s without a reader
 PROBES: Final = 20  # for a waiter, if statements have timed out since the last sample
-BRIEF_S: Final = 1.0  # while all waits and transactions are shorter, the costly search for a blocker is left out
 
 
 class FigureSampler:
@@ -57,28 +57,28 @@ class FigureSampler:
         figures = replace(figures, oldest_transaction_s=max([figures.oldest_transaction_s, *prepared]))
         before = context.collected.server_totals
         outcomes = Outcomes(
-            commits=max(0, figures.totals.commits - before.commits),
+            successes=max(0, figures.totals.successes - before.successes),
             timeouts=max(0, figures.totals.timeouts - before.timeouts),
         )
         context.collected.note_figures(figures)
         context.collected.holders = holders
         found = [each async for each in self._find_dangers(figures, holders)]
-        blocker = await self._find_blocker(figures, outcomes)
-        if danger := self._blocking.judge_sample(figures, outcomes, blocker, context.settings().thresholds, now=now):
-            found.append(danger)
+        queues = await self._list_queues(figures, outcomes)
+        found += self._blocking.judge_sample(figures, outcomes, queues, context.settings().thresholds, now=now)
         context.collected.note_dangers(CollectionStep.FIGURES, found)
 
-    async def _find_blocker(self, figures: ServerFigures, outcomes: Outcomes) -> Culprit | None:
-        """Return the root blocker of the longest wait. Waits with short timeouts take several probes to be seen."""
+    async def _list_queues(self, figures: ServerFigures, outcomes: Outcomes) -> list[LockQueue]:
+        """Return the lock queues, unless all is well. Waits with short timeouts take several probes to be seen."""
         source = self._context.source
         if not outcomes.timeouts:
             is_brief = max(figures.longest_lock_wait_s, figures.oldest_transaction_s) < BRIEF_S
-            return await source.find_blocker() if figures.lock_waits and not is_brief else None
+            return await list_lock_queues(source) if figures.lock_waits and not is_brief else []
         for _ in range(PROBES):
-            if blocker := await source.find_blocker():
-                return blocker
+            queues = await list_lock_queues(source)
+            if any(queue.blocker for queue in queues):
+                break
             await asyncio.sleep(PROBE_S)
-        return None
+        return queues
 
     def _time_holders(self, holders: Sequence[Culprit], now: float) -> list[Culprit]:
         """Fill in how long each transaction or slot has held back vacuum, and sort them oldest first.
