@@ -650,6 +650,7 @@ conditions:
         ConfigInvalid: The spec is invalid. The message names the field and the remedy.
         Renamed: The database was renamed with SQL, and is not recreated. The message has the statement that undoes it.
         Dropped: The database was dropped with SQL, and is not recreated. The message has the commands that restore it.
+        Rewound: The database of an object with `spec.adopt` is missing after a backtrack. It is not created, because it may have another name.
         NameTaken: An older Database manages the same database.
         DropScheduled: The object was deleted. The message says when the database is dropped.
         ClusterNotFound: The DBCluster does not exist.
@@ -740,7 +741,7 @@ events:
     VolumeAdopted: The DBCluster has adopted the volume of an earlier one.
   Warning:
     DeletionScheduled: Condition `DeletionScheduled` has appeared, or its message has changed.
-    DeclaredObjectVanished: A Database or a DatabaseRole reports `Renamed` or `Dropped`. The message names the way back.
+    DeclaredObjectVanished: A Database or a DatabaseRole reports `Renamed`, `Dropped` or `Rewound`. The message names the way back.
     FailoverStarted: The writer has been lost. The message names the candidate, or what the election is waiting for.
     LoadBalancerReplaced: A load balancer is recreated with another address, to make it internal or to change its class.
     StorageDegraded: Condition `StorageHealthy` became False.

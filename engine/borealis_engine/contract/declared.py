@@ -19,6 +19,7 @@ NO_DATABASE: Final = (
 # How the writer's report begins if a database or role has existed for its object, and is not recreated
 RENAMED: Final = "spec.name: renamed with SQL: "
 DROPPED: Final = "spec.name: dropped with SQL: "
+REWOUND: Final = "spec.name: missing since a backtrack: "
 
 
 class Access(StrEnum):
@@ -40,6 +41,8 @@ class DeclaredDatabase(JsonValue):
     icu_locale: str = ""
     collation: str = ""
     adopt: bool = False  # it may exist already
+    declared_at: float = 0.0  # when its object was created, in seconds since 1970; 0 from an operator of 0.4.0
+    is_rewound: bool = False  # set by the writer: the cluster was backtracked since then
     drop: bool = False
 
 

@@ -1,14 +1,15 @@
 """Declared databases and roles on a real writer: what each role can do with its own login, and what it cannot."""
 
 import secrets
+import time
 from dataclasses import replace
 
 import pytest
 import pytest_asyncio
-from borealis_engine.contract.declared import DROPPED, RENAMED, Access, DeclaredDatabase, DeclaredRole
+from borealis_engine.contract.declared import DROPPED, RENAMED, REWOUND, Access, DeclaredDatabase, DeclaredRole
 from borealis_engine.contract.engines import MYSQL
 from borealis_engine.testing import StorageNodes
-from borealis_engine.testing.agents import ask
+from borealis_engine.testing.agents import ask, read_clock
 
 from .sources import SPEC, writing
 
@@ -207,7 +208,9 @@ async def test_a_dropped_database_is_created_again_only_by_hand_or_for_a_new_obj
     inside = replace(SPEC, database_name="gone")
     assert await declare(writer, database) == {}
     await ask(writer, SPEC, "drop database gone")
-    assert (await declare(writer, database))["gone"].startswith(DROPPED)
+    problems = await declare(writer, database, role("orphan", gone="read"))
+    assert problems["gone"].startswith(DROPPED)
+    assert problems["orphan"].endswith("see the status of its Database")
     await ask(writer, SPEC, "create database gone")
     assert await declare(writer, database) == {}
     await ask(writer, SPEC, "drop database gone")
@@ -235,6 +238,7 @@ async def test_a_renamed_role_gets_no_twin_and_a_dropped_one_is_recreated(writer
     await ask(
         writer, SPEC, "rename user clerk to chief" if engine == MYSQL.name else "alter role clerk rename to chief"
     )
+    await ask(writer, SPEC, f"alter user chief {'identified by' if engine == MYSQL.name else 'password'} 'another'")
     problem = (await declare(writer, clerk))["clerk"]
     assert problem.startswith(RENAMED)
     await ask(writer, SPEC, problem.split("`")[1])
@@ -242,3 +246,17 @@ async def test_a_renamed_role_gets_no_twin_and_a_dropped_one_is_recreated(writer
     await ask(writer, SPEC, "drop user clerk")
     assert await declare(writer, clerk) == {}
     assert await ask(writer, login("clerk", "app"), "select 1") == [(1,)]
+
+
+@pytest.mark.long
+async def test_a_backtrack_past_an_adoption_creates_no_twin(writer):
+    await ask(writer, SPEC, "create database first_name")
+    before = await read_clock(writer, SPEC)
+    await ask(writer, SPEC, "drop database first_name", "create database second_name")
+    adopted = DeclaredDatabase(name="second_name", uid="adopted", adopt=True, declared_at=time.time())
+    created = DeclaredDatabase(name="created", uid="created", declared_at=time.time())
+    assert await declare(writer, adopted, created) == {}
+    await writer.backtrack("back", before)
+    [(name, problem)] = (await declare(writer, adopted, created)).items()
+    assert (name, problem.startswith(REWOUND)) == ("second_name", True)
+    assert await declare(writer, replace(adopted, uid="again", declared_at=time.time())) == {}

@@ -102,6 +102,7 @@ def _parse_database(known: Declaration, spec: Raw, name: str, engine: EngineProf
         icu_locale=texts["icuLocale"],
         collation=texts["collation"],
         adopt=flag(spec, "adopt", "spec.adopt"),
+        declared_at=known.created,
     )
     return replace(known, wanted=wanted, extensions=parse_extensions(spec, engine).get(FIRST, ()))
 

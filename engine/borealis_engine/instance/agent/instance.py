@@ -123,7 +123,7 @@ class Instance:
         )
         self._failures = self.succession.failures
         self._optional = OptionalTasks(on_change)
-        self._provision = Provision(on_change, lambda: self.where, self._optional)
+        self._provision = Provision(on_change, lambda: self.where, self._optional, lambda: _read_history(self.writing))
         self._password = PasswordWatch(
             on_change, lambda: members.config.is_secondary or self._state.role is Role.WRITER
         )
@@ -576,3 +576,7 @@ def _end_damaged(instance: Instance, resync: Resync, backtracker: Backtracker, r
     """
     if (writing := instance.writing) is not None and not (resync.is_running or backtracker.is_busy):
         writing.leadership.end(reason, Cause.DAMAGED_PAGE)
+
+
+def _read_history(writing: Writing | None) -> History:
+    return writing.leadership.elected.result().history if writing else ()

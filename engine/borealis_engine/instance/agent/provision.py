@@ -13,6 +13,7 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from typing import Final
 
 from borealis_engine.contract.status import DatabaseSpec
@@ -20,6 +21,7 @@ from borealis_engine.instance.agent.optional_tasks import OptionalTasks
 from borealis_engine.instance.sql_engine.writer import Provisioner
 from borealis_engine.service.host.errors import ServerDied, SpecInvalid, StatementFailed
 from borealis_engine.service.rest import is_resting, sleep_or_rest
+from borealis_engine.volume.core.messages import History
 from borealis_engine.volume.transport.tasks import start_task
 
 log = logging.getLogger(__name__)
@@ -40,6 +42,7 @@ class Provision:
         on_change: Callable[[], None],
         log_end: Callable[[], object] = object,
         optional: OptionalTasks | None = None,
+        history: Callable[[], History] = tuple,
     ) -> None:
         """Prepare to apply the operator's specification of roles, databases and extensions.
 
@@ -47,6 +50,7 @@ class Provision:
         while nothing is written. The default returns a new value each time, so no check is skipped.
 
         `optional` delays the start of the checks while the writer's nonessential background tasks are suspended.
+        `history` returns the volume's epoch history.
         """
         self.digest = ""  # digest of the applied specification; empty until then
         # Why the Secret's password does not work, or a new specification cannot be applied; empty if all is well
@@ -57,6 +61,7 @@ class Provision:
         self.keyless: tuple[str, ...] = ()
         self._on_change = on_change
         self._log_end = log_end
+        self._history = history
         self._optional = optional or OptionalTasks()
         self._applying = asyncio.Lock()  # held by whatever changes the master user
         self._watches: list[asyncio.Task[None]] = []
@@ -145,6 +150,9 @@ class Provision:
 
     async def _declare(self, provisioner: Provisioner, spec: DatabaseSpec) -> None:
         """Apply the Database and DatabaseRole objects in `spec`, and record each one's error, if any, in `declared`."""
+        rewound_at = max((entry.backtrack.at for entry in self._history() if entry.backtrack), default=0.0)
+        databases = tuple(replace(each, is_rewound=0 < each.declared_at < rewound_at) for each in spec.databases)
+        spec = replace(spec, databases=databases)
         try:
             found = await provisioner.keep_declared(spec) if spec.databases or spec.roles else {}
         except (ServerDied, StatementFailed) as error:

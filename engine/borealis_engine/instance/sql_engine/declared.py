@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Protocol
 
-from borealis_engine.contract.declared import DROPPED, RENAMED, DeclaredDatabase, DeclaredRole
+from borealis_engine.contract.declared import DROPPED, NO_DATABASE, RENAMED, REWOUND, DeclaredDatabase, DeclaredRole
 from borealis_engine.contract.status import DatabaseSpec
 from borealis_engine.service.host.errors import SpecInvalid
 
@@ -50,7 +50,12 @@ async def apply_declared(catalog: Catalog, spec: DatabaseSpec) -> dict[str, str]
     for role in spec.roles:  # retry: a role may be a member of one that was created after it
         if problems[role.digest] and role.member_of:
             problems[role.digest] = await _attempt(steps[role.digest])
-    return problems
+    declared = {
+        NO_DATABASE.format(each.name): f"spec.grants: there is no database {each.name}; see the status of its Database"
+        for each in spec.databases
+        if not each.drop
+    }
+    return {digest: declared.get(problem, problem) for digest, problem in problems.items()}
 
 
 def describe_renamed(kind: str, name: str, new_name: str, remedy: str) -> SpecInvalid:
@@ -64,6 +69,16 @@ def describe_renamed(kind: str, name: str, new_name: str, remedy: str) -> SpecIn
 def describe_dropped(name: str) -> SpecInvalid:
     """Build the error for a database that no longer exists. The operator adds the commands that restore it."""
     return SpecInvalid(f"{DROPPED}database {name} no longer exists, and is not recreated")
+
+
+def refuse_rewound(database: DeclaredDatabase) -> None:
+    """Raise SpecInvalid if a backtrack may have given a missing database the name that it had before its adoption."""
+    if database.adopt and database.is_rewound:
+        raise SpecInvalid(
+            f"{REWOUND}database {database.name} does not exist since the backtrack. It is not created, because it may "
+            "have had another name at that time. If so, rename it again. For an empty one, delete this object and "
+            "create it again"
+        )
 
 
 async def _attempt(step: Callable[[], Awaitable[None]]) -> str:

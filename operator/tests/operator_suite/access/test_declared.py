@@ -3,7 +3,7 @@
 import base64
 
 import pytest
-from borealis_engine.contract.declared import DROPPED, RENAMED
+from borealis_engine.contract.declared import DROPPED, RENAMED, REWOUND
 from borealis_operator.api.declared import DROPS, LABEL_CONSENT
 from borealis_operator.plan.access.declared.drops import GRACE_S
 from borealis_operator.reconcile.orphans import report_left_declarations
@@ -172,7 +172,11 @@ async def test_a_wrong_edit_does_not_let_a_deletion_skip_the_drop(running: Stage
 
 @pytest.mark.parametrize(
     ("problem", "reason", "way_back"),
-    [(f"{RENAMED}rename it back", "Renamed", "rename it back"), (f"{DROPPED}gone", "Dropped", "database restore")],
+    [
+        (f"{RENAMED}rename it back", "Renamed", "rename it back"),
+        (f"{DROPPED}gone", "Dropped", "database restore"),
+        (f"{REWOUND}rename it again", "Rewound", "rename it again"),
+    ],
 )
 async def test_a_vanished_database_has_conditions_and_one_event(
     running: Stage, problem: str, reason: str, way_back: str
@@ -181,6 +185,7 @@ async def test_a_vanished_database_has_conditions_and_one_event(
     put(running, "Database", "shop")
     await running.settle()
     assert running.world.database.databases[0].uid == live(running, "Database", "shop")["metadata"]["uid"]
+    assert running.world.database.databases[0].declared_at > 0
     found = ready(running, "Database", "shop")
     assert (found["status"], found["reason"]) == ("False", reason)
     assert way_back in found["message"]

@@ -18,7 +18,7 @@ from borealis_engine.engines.mysql.sql.blockers import kill
 from borealis_engine.engines.mysql.sql.passwords import has_password
 from borealis_engine.engines.mysql.sql.schema import STATE
 from borealis_engine.engines.mysql.sql.session import LOCK_TIMEOUT, MysqlRefusal, Sessions
-from borealis_engine.instance.sql_engine.declared import describe_dropped, describe_renamed
+from borealis_engine.instance.sql_engine.declared import describe_dropped, describe_renamed, refuse_rewound
 from borealis_engine.service.host.errors import SpecInvalid
 
 _READ: Final = frozenset({"SELECT", "SHOW VIEW"})
@@ -34,10 +34,10 @@ _ACCOUNT: Final = """
     select max_user_connections, account_locked = 'N' and password_expired = 'N'
     from mysql.user where user = %s and host = '%%'
 """
-# An account has no ID, but the hash of its password has a random salt, and RENAME USER keeps it
-_FINGERPRINT: Final = "select sha2(authentication_string, 256) from mysql.user where user = %s and host = '%%'"
-_RENAMED: Final = """
-    select concat(quote(user), '@', quote(host)) from mysql.user where sha2(authentication_string, 256) = %s
+# An account has no ID. So its attributes map each name under which it was declared to the UID of that resource
+_MARKED: Final = """
+    select user = %s and host = '%%', concat(quote(user), '@', quote(host)) from mysql.user
+    where json_contains(user_attributes, %s, '$.metadata') order by user
 """
 _HELD: Final = """
     select table_schema, privilege_type from information_schema.schema_privileges where grantee = %s
@@ -66,6 +66,8 @@ class MysqlCatalog:
             if not exists:
                 raise describe_dropped(name)
             return
+        if not exists:
+            refuse_rewound(database)
         if is_new := recorded is None:
             if exists and not database.adopt:
                 raise SpecInvalid(NOT_ADOPTED.format(f"database {name}"))
@@ -121,7 +123,6 @@ class MysqlCatalog:
                     "set spec.deletionPolicy to Retain"
                 )
         await self._change("spec.deletionPolicy", "drop user if exists %s@'%%'", name)
-        await self._forget("identity", name)
         await self._forget("role", name)
 
     async def drop_database(self, name: str) -> None:
@@ -137,10 +138,11 @@ class MysqlCatalog:
         """
         name = role.name
         account = await self._sessions.rows(_ACCOUNT, (name,))
-        identity = await self._recall("identity", name)
-        if not account and identity and identity["uid"] == role.uid:
-            for (new,) in await self._sessions.rows(_RENAMED, (identity["fingerprint"],)):
-                raise describe_renamed("account", name, new, f"run `RENAME USER {new} TO '{name}'`")
+        mark = json.dumps({"borealis": {name: role.uid}})
+        marked = await self._sessions.rows(_MARKED, (name, mark))
+        if marked and not account:
+            _, new = marked[0]
+            raise describe_renamed("account", name, new, f"run `RENAME USER {new} TO '{name}'`")
         granted = await self._recall("role", name)
         if granted is None:
             if account and not role.adopt:
@@ -151,9 +153,8 @@ class MysqlCatalog:
                 with max_user_connections {int(role.connection_limit)} account unlock password expire never
                 password history 0 password reuse interval 0 day"""
             await self._change("spec.name", statement, name, role.password)
-        for (fingerprint,) in await self._sessions.rows(_FINGERPRINT, (name,)):
-            if (present := {"uid": role.uid, "fingerprint": fingerprint}) != identity:
-                await self._note("identity", name, present)
+        if not any(is_own for is_own, _ in marked):
+            await self._change("spec.name", "alter user %s@'%%' attribute %s", name, mark)
         return granted or {}
 
     async def _revoke_others(self, role: DeclaredRole, granted: Mapping[str, Any]) -> None:

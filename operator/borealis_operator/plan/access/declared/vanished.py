@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import Final
 
-from borealis_engine.contract.declared import DROPPED, RENAMED
+from borealis_engine.contract.declared import DROPPED, RENAMED, REWOUND
 from borealis_engine.contract.text import abridge_clauses, escape_line
 
 from borealis_operator.api.declared import Declaration
@@ -11,7 +11,7 @@ from borealis_operator.plan.actions import Announce
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts
 
-VANISHED: Final = ("Renamed", "Dropped")  # reasons of an object's condition Ready
+VANISHED: Final = ("Renamed", "Dropped", "Rewound")  # reasons of an object's condition Ready
 PRESENT: Final = "DeclaredObjectsPresent"
 NAMED: Final = 3  # objects in one message
 
@@ -20,6 +20,8 @@ def explain_problem(facts: Facts, name: str, problem: str) -> tuple[str, str]:
     """Return the reason and the message for a problem that the writer reports about the database or role `name`."""
     if problem.startswith(RENAMED):
         return "Renamed", escape_line(problem.removeprefix(RENAMED))
+    if problem.startswith(REWOUND):
+        return "Rewound", problem.removeprefix(REWOUND)
     if not problem.startswith(DROPPED):
         return "Refused", problem
     cluster = facts.cluster.key.arguments

@@ -15,7 +15,7 @@ from borealis_engine.engines.postgres.sql.records import (
     render_query,
 )
 from borealis_engine.engines.postgres.sql.session import Session, rows
-from borealis_engine.instance.sql_engine.declared import describe_dropped, describe_renamed
+from borealis_engine.instance.sql_engine.declared import describe_dropped, describe_renamed, refuse_rewound
 
 _RECORD: Final = f"select value from {render_query(Subject.IDENTITY)} r where role = 0 and key = %s"
 _DATABASE: Final = "select oid from pg_database where datname = %s"
@@ -55,6 +55,7 @@ async def refuse_vanished_database(connection: Session, database: DeclaredDataba
         raise describe_renamed("database", database.name, str(new), f"run `ALTER DATABASE {new} RENAME TO {old}`")
     if has_existed:
         raise describe_dropped(database.name)
+    refuse_rewound(database)
 
 
 async def refuse_renamed_role(connection: Session, role: DeclaredRole) -> None:
