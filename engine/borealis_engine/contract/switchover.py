@@ -8,7 +8,7 @@ from borealis_engine.contract.formats import JsonValue
 
 HOST_PATTERNS: Final = "/host-patterns"  # GET -> {"patterns": [...]}: the hosts of the writer's accounts
 PREPARE: Final = "/prepare-switchover"  # POST {} -> 200 PreparationResult; the writer goes on serving
-PREPARATION_S: Final = 3.5  # time limit for that answer
+PREPARATION_S: Final = 5.5  # time limit for that answer
 RESIGNATION_S: Final = 5.0  # time limit for a writer with a successor to terminate its sessions and stop
 
 

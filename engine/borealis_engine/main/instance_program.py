@@ -27,6 +27,7 @@ from borealis_engine.contract.status import Claim, InstanceStatus
 from borealis_engine.contract.volume import Lsn, VolumeConfig
 from borealis_engine.instance.agent.attachment import Attachment, InstanceIdentity
 from borealis_engine.instance.agent.idleness import observe_idleness
+from borealis_engine.instance.agent.kept_settings import keep_volume, read_kept_volume
 from borealis_engine.instance.agent.metrics import make_registry
 from borealis_engine.instance.agent.travel.origin import OpenOrigin, open_source
 from borealis_engine.instance.agent.tuning import parse_settings
@@ -376,8 +377,11 @@ class InstanceProgram(Generic[R]):
 
 
 def make_members(configuration: InstanceConfiguration) -> Members:
-    """Return this process's view of the volume's storage nodes. If it is encrypted, its keys are not loaded yet."""
-    return Members(
+    """Return this process's view of the volume's storage nodes. If it is encrypted, its keys are not loaded yet.
+
+    The newest configuration outlasts the container, so that its successor finds the nodes without an operator.
+    """
+    members = Members(
         tls=configuration.identity.tls,
         identity=secrets.token_hex(8),
         config=configuration.volume,
@@ -385,6 +389,11 @@ def make_members(configuration: InstanceConfiguration) -> Members:
         backup=configuration.borrowed,
         keys=KeyRing() if configuration.volume.encrypted else None,
     )
+    run = configuration.setup.run
+    if (kept := read_kept_volume(run)) is not None:
+        members.configure(kept)
+    members.on_configured = partial(keep_volume, run)
+    return members
 
 
 def with_spill(configuration: InstanceConfiguration, members: Members) -> InstanceConfiguration:

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import sys
+import time
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
@@ -25,6 +26,7 @@ from .unreplayable import backtrack_alone, break_replay, run_unlogged
 
 pytestmark = [pytest.mark.postgres, pytest.mark.long]
 MIB = 1 << 20
+LEASE_S = 10.0
 ROWS = 8 * 1024  # of one commit, which has 8 MiB
 CONSTANTS = {
     **HURRIED,
@@ -98,7 +100,7 @@ async def pods(folder, engine, monkeypatch, request):
     """A writer on a small disk and a materializer. The parameter is the number of storage nodes."""
     monkeypatch.setenv(ENV_CONSTANTS, json.dumps(CONSTANTS))
     count = getattr(request, "param", 1)
-    nodes = StorageNodes(folder, count=count, lease_s=10.0, slow=None).encrypt()
+    nodes = StorageNodes(folder, count=count, lease_s=LEASE_S, slow=None).encrypt()
     nodes.config = replace(nodes.config, development=count < 6)
     made = Pods(nodes, Agent(nodes, folder, 0), Agent(nodes, folder, 1, program="materializer"), engine)
     async with nodes:
@@ -168,6 +170,39 @@ async def test_the_pages_outlast_a_silent_agent_and_a_restart_of_the_storage_nod
     await pods.nodes.shows(0, lambda status: status.orphaned_bytes >= 40 * MIB)
     await pods.writer.start()
     assert (await pods.writer.until(lambda _: True)).resync.running
+    await pods.finish_resync()
+    assert await pods.read() == expected
+
+
+@pytest.mark.parametrize("pods", [1, 6], indirect=True)
+async def test_a_writer_that_waits_to_resynchronize_outlasts_a_lost_quorum_and_answers_nobody_meanwhile(pods):
+    writer = pods.writer
+    await pods.strand()
+    await pods.spill()
+    expected = await pods.read()
+    server = writer.server_pid()
+    await pods.leave_free(MIB)
+    await writer.until(lambda status: status.full)
+    await pods.request_resync()
+    async with await writer.connect(SPEC) as client, pods.nodes.frozen(*pods.numbers[:3]):
+        await writer.until(lambda status: status.resync and "no write quorum" in status.resync.message)
+        with pytest.raises(writer.dialect.connection_error):
+            await client.execute("select 1")
+    await writer.until(lambda status: "no write quorum" not in status.resync.message)
+    assert (await pods.read(), writer.server_pid()) == (expected, server)
+    await pods.finish_resync()
+    assert await pods.read() == expected
+
+
+async def test_the_shutdown_for_a_resynchronization_outlasts_a_lost_quorum(pods):
+    await pods.strand()
+    await pods.spill()
+    expected = await pods.read()
+    async with pods.nodes.frozen(0):
+        lease_ends = time.monotonic() + LEASE_S
+        await pods.request_resync()
+        await pods.writer.until(lambda status: status.resync.running)
+        await eventually(lambda: time.monotonic() > lease_ends)
     await pods.finish_resync()
     assert await pods.read() == expected
 

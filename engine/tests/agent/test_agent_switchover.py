@@ -208,6 +208,26 @@ async def test_a_prepared_writer_has_saved_its_counters_and_spares_no_session(ag
         await await_counters(new, "prepared", (0, 1, 1))
 
 
+async def test_a_transaction_that_has_outlasted_the_preparation_delays_no_other_client(agents, dialect):
+    old, new = await find_roles(agents)
+    logged = len(old.log())
+    await ask(old, SPEC, "create table outlasted (i int primary key)")
+    async with await old.connect(SPEC) as forgotten, await old.connect(SPEC) as later:
+        await forgotten.execute("begin")
+        await forgotten.execute("insert into outlasted values (1)")
+        assert await old.post(PREPARE) == 200
+        await eventually(lambda: "has met a long transaction" in old.log()[logged:], old.log)
+        await later.execute("begin")
+        await later.execute("insert into outlasted values (2)")
+        await begin_switchover(old, new)
+        await old.until(lambda status: status.departing)
+        await later.execute("commit")
+        await new.ready(Role.WRITER)
+        await await_closed(forgotten, dialect)
+    assert "closing the sessions took" in old.log()[logged:]
+    assert await ask(new, SPEC, "select i from outlasted") == [(2,)]
+
+
 async def test_no_client_is_relayed_to_an_instance_that_has_not_become_the_writer(agents, dialect, engine):
     old, new = await find_roles(agents)
     assert await old.post(names.RESIGN, json.dumps({"successor": "no address"})) == 400

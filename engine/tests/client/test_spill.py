@@ -201,7 +201,7 @@ async def test_a_blob_whose_nodes_stay_unreachable_is_lost(nodes, client, monkey
     monkeypatch.setattr(renewal, "AWAY_S", 0.5)
     [blob] = (await put_blobs(client, 1)).values()
     await nodes.kill(*NEAR)
-    with pytest.raises(BlobAbsent, match="is lost"):
+    with pytest.raises(BlobAbsent, match="is unreachable"):
         await client.read(cut_piece(blob))
 
 

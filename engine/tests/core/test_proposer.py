@@ -419,6 +419,23 @@ def test_the_lease_runs_from_the_time_of_sending() -> None:
     assert harness.tick(9.0) == []
 
 
+def test_a_persistent_leader_outlasts_its_lease_until_it_is_fenced() -> None:
+    harness = Harness()
+    harness.lead()
+    harness.writer.is_persistent = True
+    lapsed = harness.writer.lease_until
+    effects = harness.tick(lapsed - harness.now + 0.01)
+    assert not of(LeaseLost, effects)
+    assert harness.writer.lease_until == lapsed < harness.now < harness.writer.next_deadline()
+    beats = [e for e in of(SendTo, effects) if isinstance(e.message, m.Append) and e.message.beat]
+    for beat in beats[:4]:
+        assert harness.writer.lease_until == lapsed
+        harness.ack(IDS.index(beat.member), END - 10, beat=beat.message.beat)
+    assert harness.writer.lease_until > harness.now
+    refused = m.Refused(reason=m.Reason.EPOCH, promised=Epoch(9), generation=Generation(1), config="", message="")
+    assert of(Fenced, [effect for index in range(3) for effect in harness.hear(index, refused)])
+
+
 def test_only_what_was_answered_holds_the_lease() -> None:
     harness = Harness()
     harness.lead()

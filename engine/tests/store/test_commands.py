@@ -119,6 +119,7 @@ def changing_calls(*arguments: str | Path) -> list[str]:
             found.append(f"{event} {given}")
 
     def watch() -> list[str]:
+        sys.dont_write_bytecode = True  # in a fresh checkout, an import would write some
         sys.addaudithook(hear)
         run(*arguments)
         return found

@@ -227,3 +227,15 @@ async def test_a_statement_that_kills_each_writer_spares_the_last_reader_and_is_
     shop.patch({"publicStatements": True})
     await until(shop, lambda: "sleep(...) as hungry" in read_message(), "the statement is not named")
     assert "hungry" in shop.borealis("status", shop.name)
+
+
+@pytest.mark.parametrize("engine", ["postgresql"])
+async def test_a_restarted_container_finds_moved_storage_nodes_without_an_operator(shop):
+    shop.borealis("stop", "shop", "--yes")
+    shop.borealis("start", "shop")
+    shop.until(shop.healthy, "the cluster has not started")
+    writer = await await_writer(shop)
+    with stopped_operator(shop):
+        kill_container(shop, writer.name)
+        await await_writer(shop, writer.epoch)
+        await await_instance(shop, lambda it: it.name == writer.name and it.role in (Role.READER, Role.WRITER))

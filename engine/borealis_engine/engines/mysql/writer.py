@@ -125,13 +125,15 @@ class MysqlWriter:
         """Wait at most `seconds` for the client transactions that are open now."""
         await draining.await_transactions(self._sessions, seconds)
 
-    def close_idle_sessions(self, peer: str, is_young: Callable[[int], bool]) -> AsyncGenerator[int, None]:
+    def close_idle_sessions(
+        self, peer: str, is_young: Callable[[int], bool], overdue: float
+    ) -> AsyncGenerator[int, None]:
         """Terminate idle client sessions for a switchover, and yield the number of remaining sessions after each round.
 
         Only sessions from the address `peer` are affected, or all if it is empty. `is_young` returns whether the
         session from a given client port is too new to be terminated.
         """
-        return kill_idle_sessions(self._sessions, peer, is_young)
+        return kill_idle_sessions(self._sessions, peer, is_young, overdue)
 
     async def list_host_patterns(self) -> Sequence[str]:
         """Return the distinct host patterns of all accounts in mysql.user."""

@@ -148,13 +148,15 @@ class PostgresWriter:
         with sql_errors():
             await await_transactions(self._sql_address, seconds)
 
-    def close_idle_sessions(self, peer: str, is_young: Callable[[int], bool]) -> AsyncGenerator[int, None]:
+    def close_idle_sessions(
+        self, peer: str, is_young: Callable[[int], bool], overdue: float
+    ) -> AsyncGenerator[int, None]:
         """Signal idle backends to close their sessions, yielding how many sessions remain on each iteration.
 
         Only sessions from the IP address `peer` are affected, or all if it is empty. `is_young` returns whether the
         session from a given client port is too new to be closed.
         """
-        return wake_idle_sessions(self._sql_address, peer, is_young)
+        return wake_idle_sessions(self._sql_address, peer, is_young, overdue)
 
     async def list_host_patterns(self) -> Sequence[str]:
         """Return no host patterns, because logins to PostgreSQL do not depend on the client's address here."""

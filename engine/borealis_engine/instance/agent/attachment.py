@@ -64,6 +64,7 @@ from borealis_engine.volume.transport.tls import Tls
 
 log = logging.getLogger(__name__)
 WRITER_MIB: Final = 48  # free disk space that a writer needs for the log files that it creates after promotion
+UNANSWERED: Final = "waiting for a storage node to answer"
 OTHER_VERSION_S: Final = 1.0  # seconds until the history is read again after OtherVersion
 OBSERVE_S: Final = 0.2  # polling interval for replay progress
 REST_LOOK_S: Final = 0.25  # polling interval for new log while the server is caught up
@@ -235,12 +236,14 @@ class Attachment:
 
         The history is empty if one of `events` was set first.
         """
-        self.state.become(Role.STARTING, self.state.message or "the volume has no image yet")
+        self.state.become(Role.STARTING, self.state.message or UNANSWERED)
         backoff = Backoff(OBSERVE_S)  # each poll opens a connection, and a restore may take hours
         while True:
             history, durable = await self._source.find_durable()
             if history or any(event.is_set() for event in events):
                 return history, durable
+            if self.state.message == UNANSWERED:
+                self.state.become(Role.STARTING, "the volume has no image yet")
             await self.pause(*events, seconds=backoff.next_pause())
 
     async def attach(self, history: History, durable: Lsn, launch: Launch, *, leads: bool = False) -> Replica:

@@ -264,6 +264,8 @@ class Instance:
         if (writing := self.writing) is None:
             return False
         self._resync.request(lsn, writing.leadership.elected.result().history)
+        if self._resync.status is not None and self._libraries.enforces_lease:
+            writing.leadership.persist()  # its end would discard the only usable copy
         return True
 
     def configure(self, config: VolumeConfig) -> VolumeConfig:

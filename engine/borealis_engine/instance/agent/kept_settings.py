@@ -2,20 +2,24 @@
 
 A container starts with the settings that its pod was created with. If it restarts while the operator is down, those
 outdated settings would allow logins by an IAM identity that has since been removed from `spec.iam`, and refuse an
-identity that was added.
+identity that was added. Likewise, the storage nodes may have other addresses by then.
 """
 
 import logging
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, TypeVar
 
 from borealis_engine.contract.formats import JsonValue
 from borealis_engine.contract.settings import Settings
+from borealis_engine.contract.volume import VolumeConfig, parse
 
 log = logging.getLogger(__name__)
 T = TypeVar("T", bound=JsonValue)
+Value = TypeVar("Value")
 NAME: Final = "settings.json"
+VOLUME: Final = "volume.json"
 
 
 def keep_settings(run: Path, settings: Settings) -> None:
@@ -28,7 +32,17 @@ def read_kept_settings(run: Path) -> Settings | None:
     return read_kept_value(run / NAME, Settings)
 
 
-def keep_value(path: Path, value: JsonValue) -> None:
+def keep_volume(run: Path, config: VolumeConfig) -> None:
+    """Save the volume's configuration for the next start of the container."""
+    keep_value(run / VOLUME, config)
+
+
+def read_kept_volume(run: Path) -> VolumeConfig | None:
+    """Return the saved configuration; None if there is none, or it cannot be read."""
+    return _read_kept(run / VOLUME, lambda content: parse(content.decode()))
+
+
+def keep_value(path: Path, value: JsonValue | VolumeConfig) -> None:
     """Save a value atomically as JSON. The file has mode 0600, because settings contain secret keys."""
     draft = path.with_name(f"{path.name}.partial")
     try:
@@ -41,9 +55,13 @@ def keep_value(path: Path, value: JsonValue) -> None:
 
 def read_kept_value(path: Path, kind: type[T]) -> T | None:
     """Return a value that `keep_value` has saved; None if there is none, or it cannot be read."""
+    return _read_kept(path, kind.from_json)
+
+
+def _read_kept(path: Path, decode: Callable[[bytes], Value]) -> Value | None:
     try:
         with suppress(FileNotFoundError):
-            return kind.from_json(path.read_bytes())
+            return decode(path.read_bytes())
     except (OSError, TypeError, ValueError) as error:
         log.warning("could not read %s, starting with the pod's initial values: %s", path.name, type(error).__name__)
     return None

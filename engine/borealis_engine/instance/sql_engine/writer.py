@@ -122,12 +122,15 @@ class Writer(Protocol):
     async def await_transactions(self, seconds: float) -> None:
         """Wait up to `seconds` for the currently open transactions to end."""
 
-    def close_idle_sessions(self, peer: str, is_young: Callable[[int], bool]) -> AsyncGenerator[int, None]:
+    def close_idle_sessions(
+        self, peer: str, is_young: Callable[[int], bool], overdue: float
+    ) -> AsyncGenerator[int, None]:
         """Close idle client sessions for a switchover, and yield how many sessions remain on each iteration.
 
         Only sessions from the address `peer` are affected, or all if it is empty. `is_young` returns whether the
         session from a given client port is too new to be closed (see `SharedClosing`). Replication consumers stay
-        connected and are not counted. Raise ServerDied or StatementFailed if a check fails.
+        connected and are not counted, nor are sessions whose transaction began before the monotonic time `overdue`.
+        Raise ServerDied or StatementFailed if a check fails.
         """
 
     async def list_host_patterns(self) -> Sequence[str]:

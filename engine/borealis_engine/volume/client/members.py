@@ -6,7 +6,7 @@ disconnected, in this order, and never a message of an older connection after a 
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterable, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterable, Callable, Mapping, Sequence
 from typing import IO, Protocol
 
 from borealis_engine.contract.volume import Epoch, Lsn, Member, MemberId, VolumeConfig
@@ -88,6 +88,7 @@ class Members:
         `backup` reads the blobs that have not been copied from the backup yet.
         """
         self.keys = keys  # None if the volume is not encrypted; it has the data keys of the origins too
+        self.on_configured: Callable[[VolumeConfig], None] = lambda _: None  # called with each newer configuration
         self._config = config
         self._backup = backup
         self._listener = listener
@@ -138,6 +139,7 @@ class Members:
         """Adopt `config` if it is newer, and return the current configuration."""
         if is_newer(config, self._config):
             self._config = config
+            self.on_configured(config)
             self._follow_origins()
             if self._lines:
                 self._match_config()

@@ -27,6 +27,7 @@ ASKED_S: Final = 3.0  # time for an asked pod to show in its status that it is p
 GATEWAY_S: Final = 30.0  # how long a promotion waits for a gateway that does not start
 UNFIT_S: Final = 15.0  # how long a failover skips a reader that would fail as the writer
 DEMOTED_S: Final = 60.0  # how long a pod whose promotion did not succeed ranks behind the others
+STRANDED: Final = "no instance can replay all commits: see condition ReplayRunning"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -142,16 +143,18 @@ def decide_promotion(
     The lowest promotion tier wins, as in RDS, and then the pod that has replayed the most. `tiers` is keyed by
     DBInstance name. These pods rank behind all others, from better to worse: those in `due`, which restart soon;
     readers that are not ready; diverged readers; the pod whose last promotion did not succeed; and readers that cannot
-    write or whose replay has stopped.
+    write. An instance that cannot replay a record of the log is no candidate.
     """
     alive = [p for p in pods if p.instance_status and not p.terminating and p.instance in tiers]
     under_way = [p for p in alive if p.plays(Role.PROMOTING) or _switches(p)]
     if any(p.agent.role_for <= PROMOTION_S for p in under_way):
         return Hold(reason=f"{under_way[0].name} is being promoted")
     keyless = {p.name: why for p in alive if (why := describe_missing_key(p))}
-    candidates = _candidates([p for p in alive if p.name not in keyless])
+    stranded = {p.name: STRANDED for p in alive if p.instance_status and p.instance_status.stranded}
+    unable = stranded | keyless
+    candidates = _candidates([p for p in alive if p.name not in unable])
     if not candidates:
-        return Hold(reason=next(iter(keyless.values()), "no instance can become the writer yet"))
+        return Hold(reason=next(iter(unable.values()), "no instance can become the writer yet"))
     waiting = next((p for p in candidates if asked and asked.ago < ASKED_S and p.name == asked.pod), None)
     if waiting and asked and asked.ago < 1.0:
         return Hold(reason=f"the promotion of {waiting.name} was just requested")

@@ -20,9 +20,10 @@ def find_resyncing(facts: Facts) -> Pod | None:
 
     Until the upload is complete, that pod has the only complete copy of the database. Its files outlast a restart of
     its container, so it also counts while it is unreachable, unless it was deleted or another instance is the writer.
+    So does an unreachable writer that was about to begin, because it keeps its leadership until it is fenced.
     """
     pods = (pod for pod in facts.instance_pods if pod.answers or _may_return(facts, pod))
-    return next((pod for pod in pods if (resync := _recall_resync(pod)) and resync.running), None)
+    return next((pod for pod in pods if (resync := _recall_resync(pod)) and (resync.running or not pod.answers)), None)
 
 
 def may_be_resyncing(facts: Facts, pod: Pod) -> bool:

@@ -52,6 +52,27 @@ async def test_it_is_neither_replaced_nor_overtaken_while_it_is_unreachable(stag
     assert status_of(stage, NODE).orphaned_bytes
 
 
+async def test_a_writer_that_is_about_to_begin_is_kept_too(stage: Stage) -> None:
+    stage.declare({"readers": 1, "engine": "mysql"})
+    await stage.settle()
+    writer = stage.status["writer"]
+    report(stage, stage.status["materializer"], differing=("app.t",))
+    await stage.settle()
+    assert not status_of(stage, writer).resync.running
+    stage.world.unplug(stage.pod(writer)["metadata"]["uid"], silent_for=200)
+    await reconcile(stage)
+    assert "deletionTimestamp" not in stage.pod(writer)["metadata"]
+    assert "delete it only if it cannot return" in told(stage)["Ready"]["message"]
+
+
+async def test_no_instance_is_promoted_that_cannot_replay_the_log(stage, holder) -> None:
+    stopped = {"replay_error": "error 1032", "stranded": True}
+    report(stage, holder, role=Role.READER, resync=None, **stopped)
+    await reconcile(stage)
+    assert Role.PROMOTING not in [getattr(status, "role", None) for status in stage.world.statuses.values()]
+    assert "see condition ReplayRunning" in told(stage)["Ready"]["message"]
+
+
 async def test_its_spilled_pages_are_freed_once_the_user_has_deleted_it(stage, holder) -> None:
     assert status_of(stage, NODE).orphaned_bytes
     stage.kube.remove("Pod", KEY.namespace, holder)

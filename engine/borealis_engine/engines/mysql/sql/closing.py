@@ -10,7 +10,8 @@ from borealis_engine.engines.mysql.sql.session import Sessions
 RESET_S: Final = 0.2  # for a pool to reset a session after its last commit
 # `time` is null for a session that has sent no command yet
 _CLIENTS: Final = """
-    select id, host, coalesce(time, 0), command = 'Sleep' and not t.state <=> 'ACTIVE'
+    select id, host, coalesce(time, 0), command = 'Sleep' and not t.state <=> 'ACTIVE',
+        if(t.state = 'ACTIVE', t.timer_wait / 1e12, null)
     from performance_schema.processlist join performance_schema.threads on processlist_id = id
     left join performance_schema.events_transactions_current t using (thread_id)
     where connection_type in ('TCP/IP', 'SSL/TLS') and command not like 'Binlog Dump%'
@@ -18,24 +19,27 @@ _CLIENTS: Final = """
 
 
 async def kill_idle_sessions(
-    sessions: Sessions, peer: str, is_young: Callable[[int], bool]
+    sessions: Sessions, peer: str, is_young: Callable[[int], bool], overdue: float
 ) -> AsyncGenerator[int, None]:
     """Terminate idle sessions, and yield how many sessions remain.
 
     Only sessions from the IP address `peer` are affected, or all if it is empty. `is_young` returns whether the session
     from a given client port is too new to be closed. A session must be idle in two consecutive polls, because a poll is
     not atomic. It may read the session's command just before a COMMIT and its transaction state during that COMMIT, and
-    so mistake the session for idle.
+    so mistake the session for idle. A session whose transaction began before the monotonic time `overdue` is not
+    counted.
     """
     due_at = dict[int, float]()  # when to terminate each session that was idle in the last poll
     while True:
         left = 0
         idle = dict[int, float]()
         now = time.monotonic()
-        for number, host, whole_seconds, is_idle in await sessions.rows(_CLIENTS):
+        clients = await sessions.rows(_CLIENTS)
+        oldest_s = time.monotonic() - overdue
+        for number, host, whole_seconds, is_idle, transaction_s in clients:
             address, _, port = (host or "").rpartition(":")
             if peer in ("", address):
-                left += 1
+                left += (transaction_s or 0.0) < oldest_s
                 if is_idle and port.isdigit() and not is_young(int(port)):
                     idle[number] = due_at.get(number, now if whole_seconds > 1 else now + RESET_S)
         due = [number for number, at in due_at.items() if number in idle and at <= now]

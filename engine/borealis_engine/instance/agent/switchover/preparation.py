@@ -5,6 +5,7 @@ Invariant: no client waits for it, and it needs no undoing if the switchover doe
 
 import asyncio
 import logging
+import math
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -13,6 +14,7 @@ from typing import Final
 from borealis_engine.contract.switchover import PREPARATION_S
 from borealis_engine.instance.agent.libraries import Libraries
 from borealis_engine.instance.agent.roles import Writing
+from borealis_engine.instance.agent.switchover.closing import TRANSACTIONS_S
 from borealis_engine.instance.sql_engine.setup import LocalSettings
 from borealis_engine.instance.sql_engine.writer import Writer
 from borealis_engine.service.host.connections import read_port
@@ -35,11 +37,18 @@ class Preparation:
         self._writing = writing
         self._task: asyncio.Task[None] | None = None
         self._fresh_until = 0.0  # monotonic; reset by `begin` and `abandon`
+        self._began_at = 0.0  # monotonic
+        self._was_quick = False  # the last preparation has met no long transaction
 
     @property
     def is_fresh(self) -> bool:
-        """Whether the writer has just found no long transaction, and has saved the counters."""
+        """Whether the writer has just completed a preparation, and so has saved the counters."""
         return time.monotonic() < self._fresh_until
+
+    @property
+    def overdue(self) -> float:
+        """The monotonic time before which a transaction must have begun to have had its TRANSACTIONS_S already."""
+        return self._began_at if self.is_fresh else -math.inf
 
     def begin(self) -> None:
         """Begin a preparation, unless one is running or this instance is not the writer."""
@@ -48,11 +57,11 @@ class Preparation:
             self._task = start_task(self._prepare(writing.writer), "the preparation of a switchover")
 
     async def run(self) -> bool:
-        """Prepare for at most PREPARATION_S, and return `is_fresh`."""
+        """Prepare for at most PREPARATION_S, and return whether that is done, and has met no long transaction."""
         self.begin()
         if self._task is not None:
             await asyncio.wait({self._task}, timeout=PREPARATION_S)
-        return self.is_fresh
+        return self.is_fresh and self._was_quick
 
     async def abandon(self) -> None:
         """Forget the preparation, after its server has stopped."""
@@ -61,23 +70,21 @@ class Preparation:
         self._fresh_until = 0.0
 
     async def _prepare(self, writer: Writer) -> None:
-        began = time.monotonic()
-        if (table := self._libraries.closing) is not None:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(YOUNG_S):
-                    await self._outlast_young_sessions(table)
-        deadline = time.monotonic() + LONG_TRANSACTION_S
+        began = self._began_at = time.monotonic()
         try:
-            await writer.await_transactions(LONG_TRANSACTION_S)
-            if time.monotonic() >= deadline:
-                log.info("switchover: a transaction has been open for more than %g s", LONG_TRANSACTION_S)
-                return
+            await writer.await_transactions(TRANSACTIONS_S)
+            self._was_quick = time.monotonic() - began < LONG_TRANSACTION_S
+            if (table := self._libraries.closing) is not None:
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(YOUNG_S):
+                        await self._outlast_young_sessions(table)
             await writer.save_counters()
         except InstanceError as error:
             log.warning("switchover: the preparation has failed: %s", error)
             return
         self._fresh_until = time.monotonic() + FRESH_S
-        log.info("switchover: the preparation took %.3f s", time.monotonic() - began)
+        outcome = "took" if self._was_quick else "has met a long transaction, and took"
+        log.info("switchover: the preparation %s %.3f s", outcome, time.monotonic() - began)
 
     async def _outlast_young_sessions(self, table: SharedClosing) -> None:
         """Wait until all young sessions are brief. The server spares young ones, and all clients would wait for it."""

@@ -18,7 +18,7 @@ import aiohttp
 
 from borealis_engine.contract.status import InstanceStatus, Role
 from borealis_engine.instance.agent.roles import Writing
-from borealis_engine.instance.agent.switchover.closing import RELAYED_S, close_all_sessions
+from borealis_engine.instance.agent.switchover.closing import RELAYED_S, TRANSACTIONS_S, close_all_sessions
 from borealis_engine.instance.agent.switchover.held_port import HeldPort
 from borealis_engine.instance.agent.switchover.host_patterns import RelayAdmission
 from borealis_engine.instance.agent.switchover.peer import await_peer, fetch_host_patterns
@@ -31,8 +31,6 @@ from borealis_engine.volume.transport.tasks import race, start_task, stop_tasks
 from borealis_engine.volume.transport.tls import Tls
 
 log = logging.getLogger(__name__)
-# The next two stay below RESIGNATION_S of the contract, and below the usual timeout for a connection, which is 5 s
-TRANSACTIONS_S: Final = 3.0
 COUNTERS_S: Final = 1.0
 HOLD_S: Final = 20.0  # for the successor to become the writer
 
@@ -122,7 +120,8 @@ class Resignation:
     async def _prepare_end(self, writing: Writing, table: SharedClosing | None) -> None:
         if table is not None and table.heeded:
             held = self._port.inodes if self._port else set()
-            closing = close_all_sessions(writing.writer, table, self._setup.place, held)
+            overdue = self._preparation.overdue
+            closing = close_all_sessions(writing.writer, table, self._setup.place, held, overdue=overdue)
         else:
             closing = writing.writer.await_transactions(TRANSACTIONS_S)
         await self._take_step("closing the sessions", closing, TRANSACTIONS_S)

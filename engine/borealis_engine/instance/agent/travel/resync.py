@@ -37,6 +37,7 @@ from borealis_engine.service.host.errors import DirectoryDamaged
 from borealis_engine.volume.client.blob_names import read_names
 from borealis_engine.volume.client.blob_stream import BlobStream
 from borealis_engine.volume.client.errors import BlobAbsent, BlobsLost, FeedBroken, SpillUnreachable
+from borealis_engine.volume.client.log.leadership import Leadership
 from borealis_engine.volume.core.history import STRANDED, backtracks, branch_start
 from borealis_engine.volume.core.messages import History
 from borealis_engine.volume.proto.manifest import parse_manifest
@@ -154,7 +155,7 @@ class Resync:
             self._tell(f"it begins {rest:.0f} s after the last one, so that clients can work in between")
             await asyncio.wait({leadership.ended}, timeout=left)
         while not leadership.ended.done():
-            blocker = explain_wait() or _find_defect(replica)
+            blocker = _find_lapse(leadership) or explain_wait() or _find_defect(replica)
             if not blocker:
                 await self._run(writing, replica, replica.changes)
                 return True
@@ -306,6 +307,11 @@ class Resync:
         if status != self.status:
             self.status = status
             self._on_change()
+
+
+def _find_lapse(leadership: Leadership) -> str:
+    has_lapsed = leadership.lease_until <= asyncio.get_running_loop().time()
+    return "the writer reaches no write quorum, and answers no client until it does" if has_lapsed else ""
 
 
 def _find_defect(replica: Replica) -> str:

@@ -95,6 +95,8 @@ class SimulatedAgent:
                 office=self.office,
                 spared=Spared(epochs=1, backtracks=1),
             )
+            # As a writer that waits to resynchronize its replicas
+            self.proposer.is_persistent = self._life % 4 == 1 and self.config.regions is None
             self._effects = Drain(self.proposer.effects, partial(_each, partial(self._do, self.proposer)))
             self._match_config()
             self._tick(self._life)

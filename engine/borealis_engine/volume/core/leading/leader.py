@@ -11,6 +11,7 @@ configuration can form a quorum, and the epoch that the new member promises is a
 promised before.
 """
 
+import math
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
@@ -87,6 +88,7 @@ class Leader:
         self.window = Window(NOWHERE, limit)
         self.deposed: Deposed | None = None  # set once; then the leadership is over
         self.announce_at: float | None = None  # when to send the durable LSN; None if an append has announced it
+        self.is_persistent = False  # see `Proposer.is_persistent`
         self._owner = owner
         self._emit = emit
         self._lease_held = NEVER  # end of the lease that an older configuration's quorum has given
@@ -106,6 +108,11 @@ class Leader:
     def lease_until(self) -> float:
         """The time at which the leader's lease expires, unless further acknowledgements extend it."""
         return max(self._lease_held, self.electorate.heard + LEASE_SHARE * self._lease)
+
+    @property
+    def ends_at(self) -> float:
+        """The time at which the leader deposes itself, unless further acknowledgements extend its lease."""
+        return math.inf if self.is_persistent else self.lease_until
 
     @property
     def capacity(self) -> int:
@@ -362,7 +369,7 @@ class Leader:
 
     def tick(self, now: float) -> None:
         """Send heartbeats, repeat Prepare for members that have not joined, and check the lease."""
-        if now >= self.lease_until:
+        if now >= self.ends_at:
             self.deposed = Deposed(
                 reason=f"no quorum answered what was sent after {self.lease_until:.3f}", fenced=False
             )

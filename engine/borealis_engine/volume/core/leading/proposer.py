@@ -67,6 +67,10 @@ class Proposer(ProposerState):
         `spared` sets how many recent entries survive a pruning of the epoch history.
         """
         self.config = config
+        # Keeps an established leadership beyond the end of its lease, during which the caller must answer no client.
+        # The lease may then resume, because a member acknowledges no epoch below its promise, and promises nothing to
+        # others for a lease after each ack.
+        self.is_persistent = False
         self._backtrack = backtrack
         self._salt = salt
         self._cipher = cipher or NoCipher()
@@ -277,6 +281,7 @@ class Proposer(ProposerState):
             if self._campaign.stage is CampaignStage.WON:
                 self._become_leader(now)
             return
+        self._leader.is_persistent = self.is_persistent and self._established
         self._leader.tick(now)
         self._lateness.observe([self._peers[member.id] for member in self.config.members], now)
         self._conclude(self._leader, now)
@@ -291,14 +296,14 @@ class Proposer(ProposerState):
             self._leader.announce(to_all=to_all)
 
     def next_deadline(self) -> float:
-        """Return when `tick` has something to do. It is never later than the end of the lease."""
+        """Return when `tick` has something to do. It is never later than the end of the leadership."""
         due = self._ticked + TICK_S
         if self._over:
             return due
         if self._leader is None:
             return self._ticked + self._campaign_tick
         soon = self._leader.announce_at
-        return max(self._ticked, min(due, self._leader.lease_until, due if soon is None else soon))
+        return max(self._ticked, min(due, self._leader.ends_at, due if soon is None else soon))
 
     def effects(self) -> list[fx.ProposerEffect]:
         """Return, in order, the I/O actions and notifications that the state machine emitted since the last call."""
