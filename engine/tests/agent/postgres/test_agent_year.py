@@ -150,7 +150,7 @@ async def year(folder: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Y
     ("work", "rounds"),
     [
         pytest.param(Year.back_up_image, count_rounds(short=24, full=8760), id="images"),
-        pytest.param(Year.replace_snapshot, count_rounds(short=12, full=2000), id="snapshots"),
+        pytest.param(Year.replace_snapshot, count_rounds(short=32, full=2000), id="snapshots"),
         pytest.param(Year.resume, count_rounds(short=16, full=2000), id="resumes"),
         pytest.param(Year.renew_certificates, count_rounds(short=40, full=2000), id="renewals"),
     ],
