@@ -672,6 +672,7 @@ conditions:
         Refused: The database server rejects a part of it. The message names the field and the remedy.
         ConfigInvalid: The spec is invalid. The message names the field and the remedy.
         Renamed: The role was renamed with SQL, and is not recreated. The message has the statement that undoes it.
+        Rewound: As for a Database.
         NameTaken: An older DatabaseRole manages the same role, or another Secret has the name of its Secret.
         DropScheduled: The object was deleted. The message says when the role is dropped.
         PasswordUnusable: The password cannot be read or used. The last valid password stays in effect.

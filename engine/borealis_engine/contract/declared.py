@@ -58,4 +58,6 @@ class DeclaredRole(JsonValue):
     member_of: tuple[str, ...] = ()
     grants: Mapping[str, Access] = field(default_factory=dict)  # by database
     adopt: bool = False  # it may exist already
+    declared_at: float = 0.0  # these two as for a database
+    is_rewound: bool = False
     drop: bool = False

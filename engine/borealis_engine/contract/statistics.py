@@ -21,7 +21,7 @@ class ServerTotals:
     rollbacks: int = 0
     deadlocks: int = 0
     timeouts: int = 0  # statements that a timeout has ended. Drivers implement theirs by a cancellation
-    successes: int = 0  # with which `timeouts` are compared: clients' statements, or transactions if only those count
+    successes: int = 0  # transactions of clients that have ended without a timeout
     buffer_hits: int = 0  # requests for a page that was in the server's memory
     buffer_misses: int = 0
     temp_files: int = 0

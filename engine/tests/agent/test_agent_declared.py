@@ -255,8 +255,12 @@ async def test_a_backtrack_past_an_adoption_creates_no_twin(writer):
     await ask(writer, SPEC, "drop database first_name", "create database second_name")
     adopted = DeclaredDatabase(name="second_name", uid="adopted", adopt=True, declared_at=time.time())
     created = DeclaredDatabase(name="created", uid="created", declared_at=time.time())
-    assert await declare(writer, adopted, created) == {}
+    member = replace(role("member"), uid="member", adopt=True, declared_at=time.time())
+    assert await declare(writer, adopted, created, member) == {}
     await writer.backtrack("back", before)
-    [(name, problem)] = (await declare(writer, adopted, created)).items()
-    assert (name, problem.startswith(REWOUND)) == ("second_name", True)
+    problems = await declare(writer, adopted, created, member)
+    assert {name: problem.startswith(REWOUND) for name, problem in problems.items()} == {
+        "second_name": True,
+        "member": True,
+    }
     assert await declare(writer, replace(adopted, uid="again", declared_at=time.time())) == {}

@@ -10,12 +10,14 @@ from dataclasses import dataclass, replace
 import pytest
 from borealis_engine.contract import names
 from borealis_engine.contract.status import BacktrackRequest, BacktrackStage, ResyncRequest, Role
+from borealis_engine.instance.agent.free_space import HEADROOM
 from borealis_engine.instance.agent.only_copy import RESTART
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import DEADLINE_S, Agent, ask, read_clock
 from borealis_engine.testing.forked import ENV_CONSTANTS
 from borealis_engine.testing.spill import find_private_files
 from borealis_engine.testing.waiting import eventually
+from borealis_engine.volume.core.space_limit import LEAST_RESERVE
 from borealis_engine.volume.core.spill import choose_refusal_mark, choose_yield_mark
 
 from ..small_disk import mount_small_disk
@@ -174,22 +176,51 @@ async def test_the_pages_outlast_a_silent_agent_and_a_restart_of_the_storage_nod
     assert await pods.read() == expected
 
 
-@pytest.mark.parametrize("pods", [1, 6], indirect=True)
-async def test_a_writer_that_waits_to_resynchronize_outlasts_a_lost_quorum_and_answers_nobody_meanwhile(pods):
+@pytest.mark.parametrize(("pods", "has_operator"), [(1, False), (6, True)], indirect=["pods"])
+async def test_a_writer_with_the_only_copy_outlasts_a_lost_quorum_and_answers_nobody_meanwhile(pods, has_operator):
+    async def answers():
+        with suppress(writer.dialect.connection_error):
+            return await ask(writer, SPEC, "select 1")
+        return None
+
+    writer = pods.writer
+    await pods.spill()
+    await break_replay(writer)
+    expected = await pods.read()
+    server = writer.server_pid()
+    if has_operator:
+        await pods.maker.kill()
+        await pods.leave_free(MIB)
+        await writer.until(lambda status: status.full)
+        await pods.request_resync()
+    await eventually(lambda: "keeps its files" in writer.log(), writer.log, seconds=DEADLINE_S)
+    async with await writer.connect(SPEC) as client, pods.nodes.frozen(*pods.numbers[:3]):
+        await writer.until(lambda status: not status.ready and "no write quorum" in status.message)
+        with pytest.raises(writer.dialect.connection_error):
+            await client.execute("select 1")
+    await eventually(answers, writer.log, seconds=DEADLINE_S, every=0.2)
+    assert (await pods.read(), writer.server_pid()) == (expected, server)
+    assert (await writer.status()).ready
+    if not has_operator:
+        await pods.maker.kill()
+        await pods.request_resync()
+    await pods.finish_resync()
+    assert await pods.read() == expected
+
+
+async def test_sigterm_begins_a_resynchronization_that_waits_and_the_next_container_completes_it(pods):
     writer = pods.writer
     await pods.strand()
     await pods.spill()
     expected = await pods.read()
-    server = writer.server_pid()
-    await pods.leave_free(MIB)
+    await pods.leave_free(LEAST_RESERVE + HEADROOM // 2)
     await writer.until(lambda status: status.full)
     await pods.request_resync()
-    async with await writer.connect(SPEC) as client, pods.nodes.frozen(*pods.numbers[:3]):
-        await writer.until(lambda status: status.resync and "no write quorum" in status.resync.message)
-        with pytest.raises(writer.dialect.connection_error):
-            await client.execute("select 1")
-    await writer.until(lambda status: "no write quorum" not in status.resync.message)
-    assert (await pods.read(), writer.server_pid()) == (expected, server)
+    await writer.until(lambda status: "cannot begin" in status.resync.message)
+    writer.process.terminate()
+    await eventually(lambda: "its files are kept" in writer.log(), writer.log, seconds=DEADLINE_S)
+    await writer.kill()
+    await writer.start()
     await pods.finish_resync()
     assert await pods.read() == expected
 

@@ -208,11 +208,15 @@ async def test_a_prepared_writer_has_saved_its_counters_and_spares_no_session(ag
         await await_counters(new, "prepared", (0, 1, 1))
 
 
-async def test_a_transaction_that_has_outlasted_the_preparation_delays_no_other_client(agents, dialect):
+async def test_a_transaction_that_has_outlasted_the_preparation_delays_no_other_client(agents, dialect, engine):
     old, new = await find_roles(agents)
     logged = len(old.log())
     await ask(old, SPEC, "create table outlasted (i int primary key)")
-    async with await old.connect(SPEC) as forgotten, await old.connect(SPEC) as later:
+    async with await old.connect(SPEC) as forgotten, await old.connect(SPEC) as later, await old.connect(SPEC) as odd:
+        if engine == "mysql":
+            has_no_transaction = asyncio.create_task(odd.execute("select sleep(60)"))
+        else:
+            has_no_transaction = asyncio.create_task(odd.execute("begin; select 1 / 0"))
         await forgotten.execute("begin")
         await forgotten.execute("insert into outlasted values (1)")
         assert await old.post(PREPARE) == 200
@@ -224,6 +228,9 @@ async def test_a_transaction_that_has_outlasted_the_preparation_delays_no_other_
         await later.execute("commit")
         await new.ready(Role.WRITER)
         await await_closed(forgotten, dialect)
+        with pytest.raises(dialect.error):
+            await has_no_transaction
+        await await_closed(odd, dialect)
     assert "closing the sessions took" in old.log()[logged:]
     assert await ask(new, SPEC, "select i from outlasted") == [(2,)]
 

@@ -61,7 +61,7 @@ SAMPLES: list[m.Message] = [
     m.ListSpill(lease="l", after="aa"),
     m.EndSpill(lease="l"),
     m.ProtectSpill(lease="l", epoch=3, image="ff"),
-    m.Replayed(epoch=3, lsn=2**40),
+    m.Replayed(epoch=3, lsn=2**40, has_failed=True),
     m.ImageFeedback(replayed=1 << 40, is_full=True, is_capturing=True, saves_s=2.5, imaged=7, wanted=9),
     m.RequestImage(end=1 << 40),
     m.ReleaseBlobs(blobs=("a", "b")),

@@ -115,6 +115,7 @@ def _parse_role(known: Declaration, spec: Raw, name: str, engine: EngineProfile)
     wanted = DeclaredRole(
         name=name,
         uid=known.uid,
+        declared_at=known.created,
         connection_limit=number(spec, "connectionLimit", "spec.connectionLimit", default=0, low=0, high=MOST),
         member_of=tuple(_parse_group(each) for each in _read_list(spec, "memberOf")),
         grants=dict(_parse_grant(each, engine) for each in _read_list(spec, "grants")),

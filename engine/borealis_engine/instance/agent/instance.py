@@ -264,8 +264,6 @@ class Instance:
         if (writing := self.writing) is None:
             return False
         self._resync.request(lsn, writing.leadership.elected.result().history)
-        if self._resync.status is not None and self._libraries.enforces_lease:
-            writing.leadership.persist()  # its end would discard the only usable copy
         return True
 
     def configure(self, config: VolumeConfig) -> VolumeConfig:
@@ -353,8 +351,8 @@ class Instance:
 
     async def drain(self, serving: asyncio.Task[None]) -> None:
         """Drain after SIGTERM. A reader serves until it has left the endpoints; a writer waits for a switchover."""
-        if self._resync.is_running:
-            self._resync.abandon_failed()
+        if self._resync.status is not None:
+            self._resync.hurry()
             await asyncio.wait({serving})  # for as long as Kubernetes allows: no other pod has all commits
         elif isinstance(self._role, Writing):
             self.preparation.begin()
@@ -507,7 +505,7 @@ class Instance:
         if self._failures.suspension_s:
             self._optional.suspend()
         self.attachment.accompany(outlast_failures(self._failures, self._optional, self._on_change))
-        keepers.start(writer, self._optional)
+        keepers.start(writer, self._optional, enforces_lease=preloaded)
         self.attachment.accompany(self._borrower.run())
         if predecessor and (closing := self._libraries.closing) is not None:
             self.attachment.accompany(close_relayed_sessions(writer, closing, predecessor, self._identity.tls))

@@ -9,7 +9,7 @@ from borealis_engine.contract.volume import Lsn
 from borealis_engine.instance.agent.attachment import Attachment
 from borealis_engine.instance.agent.back_pressure import BackPressure
 from borealis_engine.instance.agent.free_space import REST_S, SpaceKeeper, choose_image_space, refuses_spill
-from borealis_engine.instance.agent.only_copy import keep_protected
+from borealis_engine.instance.agent.only_copy import LAPSED, keep_protected
 from borealis_engine.instance.agent.optional_tasks import OptionalTasks
 from borealis_engine.instance.agent.recovery_point import RecoveryPoint
 from borealis_engine.instance.agent.replica import Replica
@@ -52,16 +52,18 @@ class Keepers:
             on_change=on_change,
         )
 
-    def start(self, writer: Writer, optional: OptionalTasks) -> None:
+    def start(self, writer: Writer, optional: OptionalTasks, *, enforces_lease: bool) -> None:
         """Start the writer's background tasks. `optional` can delay the nonessential ones, such as statistics.
 
         The leadership ends if the task for log retention, for the recovery point objective or for checkpoints fails.
+        `enforces_lease` means that the server itself stops its replies when the lease expires.
         """
         leadership = self._leadership
         members = self._members
         self._attachment.counters.note_new_writer(leadership.epoch, is_resume=self._attachment.state.paused)
         only_copy = self._replica.only_copy
-        only_copy.note_promotion(leadership, members)
+        only_copy.note_promotion(leadership, members, may_persist=enforces_lease)
+        self._attachment.accompany(only_copy.watch_replay(self._attachment.images.connections, self._on_change))
         if (cache := self._replica.cache) is not None:
             self._attachment.accompany(keep_protected(cache, leadership.epoch))
         space = SpaceKeeper(
@@ -101,6 +103,8 @@ class Keepers:
     def describe(self, status: InstanceStatus) -> InstanceStatus:
         """Return `status` with the newest page image's LSN, what retains old log, and any restrictions on writes."""
         status = replace(status, image_lsn=self.image_lsn, retained=self._retention.plan.held_by)
+        if status.ready and self._replica.only_copy.has_lapsed:
+            status = replace(status, ready=False, message=LAPSED)
         return replace(
             status, full=self._full, held=self._recovery_point.held, throttled=self._back_pressure.is_throttled
         )

@@ -63,11 +63,6 @@ class Libraries:
         """Return how many clients the present server has refused."""
         return self._lease.refused if self._lease else 0
 
-    @property
-    def enforces_lease(self) -> bool:
-        """Whether the present server has loaded the library that stops its replies when the lease expires."""
-        return self._lease is not None and self._lease.heeded
-
     def share_lease(self, leadership: Leadership) -> bool:
         """Publish the writer's lease to the server, which then replies to clients only until the lease expires.
 

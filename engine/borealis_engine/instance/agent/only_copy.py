@@ -5,10 +5,12 @@ restart loses commits if the log does not replay.
 
 Invariant: a writer discards its directory by choice only after the materializer has replayed the commits that preceded
 the problem, and never once a replica has stopped or diverged. It does not wait if no materializer has ever reported.
+Nor does it step down for an expired lease while replay is known to have failed.
 """
 
 import logging
 import time
+from collections.abc import Callable
 from contextlib import closing
 from dataclasses import dataclass
 from typing import Final
@@ -16,7 +18,7 @@ from typing import Final
 from borealis_engine.contract.volume import Epoch
 from borealis_engine.instance.images.cache.page_cache import PageCache
 from borealis_engine.service.grid import sleep_on_grid
-from borealis_engine.service.rest import sleep_or_rest
+from borealis_engine.service.rest import is_resting, sleep_or_rest
 from borealis_engine.volume.client.connections import Connections
 from borealis_engine.volume.client.image_feedback import exchange_replayed
 from borealis_engine.volume.client.log.leadership import Leadership
@@ -26,8 +28,10 @@ from borealis_engine.volume.core.messages import Replayed
 log = logging.getLogger(__name__)
 RESTART: Final = "the restart of the writer"  # a key of an instance's `faults`
 PROTECT_S: Final = 2.0
+WATCH_S: Final = 2.0
 ASK_S: Final = 0.5  # between two questions to the storage nodes, at least
 SOLVED_S: Final = 30.0  # a problem has ended if it is not met again for so long; a fetch takes a third of it to fail
+LAPSED: Final = "it reaches no write quorum, and answers no client until it does"
 USUAL_S: Final = 10.0  # a longer wait for the materializer is a fault
 
 
@@ -42,7 +46,10 @@ class OnlyCopy:
     """Decides whether an instance may discard its present data directory. A reader always may."""
 
     def __init__(self) -> None:
-        self.is_certain = False  # a replica has stopped or diverged; nothing resets it
+        self._is_certain = False  # the operator has requested a resynchronization; nothing resets it
+        self._may_persist = False
+        self._is_persistent = False  # whether the leadership outlasts its lease
+        self._replayed = Replayed()  # the furthest report that `watch_replay` has heard
         self._writer: tuple[Leadership, Members] | None = None
         self._requests: dict[str, _PendingRestart] = {}  # by problem
 
@@ -59,9 +66,40 @@ class OnlyCopy:
                 return f"waits until a replica has its commits (see condition ReplayRunning), although {problem}"
         return ""
 
-    def note_promotion(self, leadership: Leadership, members: Members) -> None:
-        """Record that the directory now receives commits before any other."""
+    @property
+    def has_lapsed(self) -> bool:
+        """Whether the instance is a writer whose lease has expired."""
+        return self._writer is not None and self._writer[0].lease_until <= time.monotonic()
+
+    def note_promotion(self, leadership: Leadership, members: Members, *, may_persist: bool) -> None:
+        """Record that the directory now receives commits before any other.
+
+        `may_persist` means that the server itself stops its replies when the lease expires.
+        """
         self._writer = (leadership, members)
+        self._may_persist = may_persist
+
+    def note_resync_request(self) -> None:
+        """Record that the replicas need this directory."""
+        self._is_certain = True
+        self._update_persistence()
+
+    async def watch_replay(self, connections: Connections, on_lapse: Callable[[], None]) -> None:
+        """Follow the materializer's reports, so that no operator is needed to learn of a failure, until cancelled.
+
+        `on_lapse` is called when `has_lapsed` changes.
+        """
+        assert self._writer is not None
+        leadership, _ = self._writer
+        had_lapsed = False
+        while True:
+            await sleep_or_rest(WATCH_S)
+            if had_lapsed != self.has_lapsed:
+                had_lapsed = not had_lapsed
+                on_lapse()
+            if not is_resting() or 0 < self._replayed.lsn < leadership.durable:
+                self._replayed = max(self._replayed, await exchange_replayed(connections, Replayed()) or Replayed())
+                self._update_persistence()
 
     async def may_discard(self, problem: str) -> bool:
         """Return whether the instance may restart because of `problem`. Repeat the call while the problem lasts."""
@@ -80,7 +118,7 @@ class OnlyCopy:
         request.last_at = now
         with closing(Connections(members)) as connections:
             replayed = await exchange_replayed(connections, Replayed())
-        if self.is_certain or replayed is None:
+        if self._is_certain or replayed is None:
             return False
         return replayed == Replayed() or replayed >= request.end
 
@@ -88,6 +126,14 @@ class OnlyCopy:
         """Wait until the instance may restart because of a problem that cannot end in any other way."""
         while not await self.may_discard(problem):
             await sleep_on_grid(2 * ASK_S)
+
+    def _update_persistence(self) -> None:
+        is_wanted = self._may_persist and (self._is_certain or self._replayed.has_failed)
+        if self._writer is not None and is_wanted != self._is_persistent:
+            self._is_persistent = is_wanted
+            self._writer[0].persist(is_wanted=is_wanted)
+            if is_wanted:
+                log.warning("replay has stopped or diverged, so the writer keeps its files even without a quorum")
 
     def _list_open(self) -> dict[str, _PendingRestart]:
         since = time.monotonic() - SOLVED_S

@@ -152,7 +152,8 @@ class Provision:
         """Apply the Database and DatabaseRole objects in `spec`, and record each one's error, if any, in `declared`."""
         rewound_at = max((entry.backtrack.at for entry in self._history() if entry.backtrack), default=0.0)
         databases = tuple(replace(each, is_rewound=0 < each.declared_at < rewound_at) for each in spec.databases)
-        spec = replace(spec, databases=databases)
+        roles = tuple(replace(each, is_rewound=0 < each.declared_at < rewound_at) for each in spec.roles)
+        spec = replace(spec, databases=databases, roles=roles)
         try:
             found = await provisioner.keep_declared(spec) if spec.databases or spec.roles else {}
         except (ServerDied, StatementFailed) as error:

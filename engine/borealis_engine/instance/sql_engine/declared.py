@@ -71,12 +71,13 @@ def describe_dropped(name: str) -> SpecInvalid:
     return SpecInvalid(f"{DROPPED}database {name} no longer exists, and is not recreated")
 
 
-def refuse_rewound(database: DeclaredDatabase) -> None:
-    """Raise SpecInvalid if a backtrack may have given a missing database the name that it had before its adoption."""
-    if database.adopt and database.is_rewound:
+def refuse_rewound(declared: DeclaredDatabase | DeclaredRole) -> None:
+    """Raise SpecInvalid if a missing database or role may have the name again that it had before its adoption."""
+    if declared.adopt and declared.is_rewound:
+        kind = "role" if isinstance(declared, DeclaredRole) else "database"
         raise SpecInvalid(
-            f"{REWOUND}database {database.name} does not exist since the backtrack. It is not created, because it may "
-            "have had another name at that time. If so, rename it again. For an empty one, delete this object and "
+            f"{REWOUND}{kind} {declared.name} does not exist since the backtrack. It is not created, because it may "
+            "have had another name at that time. If so, rename it again. For a new one, delete this object and "
             "create it again"
         )
 

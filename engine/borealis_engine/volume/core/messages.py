@@ -366,13 +366,14 @@ class ImageFeedback:
 
 @dataclass(frozen=True, slots=True, kw_only=True, order=True)
 class Replayed:
-    """The materializer has replayed each complete record below `lsn`, and knows of no divergence.
+    """The materializer has replayed each complete record below `lsn`, and knew of no divergence then.
 
     The node answers with the furthest report since its start. A writer asks for that by sending an empty report.
     """
 
     epoch: int = 0  # of the log at `lsn`
     lsn: int = 0
+    has_failed: bool = False  # its replay has stopped or diverged since
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -216,7 +216,7 @@ LAYOUTS: Final[dict[int, Layout]] = {
     47: _row(m.SpillList, since=SPILLING, blobs=_NAMES),
     48: _row(m.ChunkList, "Q", "bytes_used", since=INSIGHTS, names=_NAMES),
     49: _row(m.ProtectSpill, "Q", "epoch", since=PROTECTING, lease=_TEXT, image=_TEXT),
-    50: _row(m.Replayed, "QQ", "epoch", "lsn", since=PROTECTING),
+    50: _row(m.Replayed, "QQ?", "epoch", "lsn", "has_failed", since=PROTECTING),
 }
 TYPES: Final[dict[type[Any], int]] = {layout.kind: number for number, layout in LAYOUTS.items()}
 

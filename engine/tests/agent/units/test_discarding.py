@@ -27,8 +27,9 @@ async def test_a_writer_waits_for_the_commits_before_its_problem(monkeypatch, re
     files = only_copy.OnlyCopy()
     assert await files.may_discard("damage"), "as a reader"
     leadership = Mock(epoch=3, durable=100)
-    files.note_promotion(leadership, Mock())
-    files.is_certain = has_stopped
+    files.note_promotion(leadership, Mock(), may_persist=True)
+    if has_stopped:
+        files.note_resync_request()
     assert (await files.may_discard("damage"), files.problem) == (False, "damage")
     leadership.durable = 500
     assert await files.may_discard("damage") == may

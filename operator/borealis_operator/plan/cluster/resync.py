@@ -10,7 +10,7 @@ from borealis_engine.contract.status import ResyncRequest, Role
 from borealis_engine.contract.versions import Level
 
 from borealis_operator.api.backtrack import APPLYING
-from borealis_operator.plan.actions import Action, Announce, AskResync
+from borealis_operator.plan.actions import Action, Announce, AskResync, InOrder
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.lifecycle.stranded import find_stranded_position
 
@@ -38,6 +38,5 @@ def resync_steps(facts: Facts) -> Iterator[Action]:
     """
     ask = find_resync(facts)
     if ask is not None and ask.pod.instance_status is not None and ask.pod.instance_status.resync is None:
-        yield ask
         message = f"{ask.pod.name} is asked to resynchronize the replicas from its own files; clients see a failover"
-        yield Announce(reason="ResyncRequested", message=message, warning=True)
+        yield InOrder(parts=(ask, Announce(reason="ResyncRequested", message=message, warning=True)))

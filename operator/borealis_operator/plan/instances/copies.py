@@ -17,6 +17,7 @@ from borealis_engine.contract.versions import Level
 from borealis_operator.plan.conditions import NO_EVIDENCE, Condition, condition
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.lifecycle.stranded import (
+    describe_only_copy,
     describe_resync,
     find_resyncing,
     find_stranded_position,
@@ -56,7 +57,7 @@ def _advise(facts: Facts) -> str:
     if find_stranded_position(facts) is None and not any(each.differing for each in facts.replicas.values()):
         return "see the logs and the disks of these pods, and delete them"
     if status is None:
-        return f"no instance can become the writer; {recovery}"
+        return describe_only_copy(facts) or f"no instance can become the writer; {recovery}"
     if status.protocol < Level.RECOVERY:
         return f"keep {status.name}: only it has every commit, and its release cannot resynchronize; dump the database"
     return f"keep {status.name}, from which the replicas are resynchronized"

@@ -19,7 +19,7 @@ from borealis_operator.api.fields import timestamp
 from borealis_operator.plan.facts import Asked, Facts, Pod
 from borealis_operator.plan.instances.next_attempt import choose_next_attempt
 from borealis_operator.plan.lifecycle.readers import describe_missing_key, has_diverged
-from borealis_operator.plan.lifecycle.stranded import describe_resync, find_stranded_instance, may_be_resyncing
+from borealis_operator.plan.lifecycle.stranded import describe_only_copy, find_stranded_instance
 from borealis_operator.plan.major_upgrade.request import find_leading_upgrader, list_upgraders
 
 PROMOTION_S: Final = 20.0  # a promotion that takes longer is given up in favour of the next candidate
@@ -77,10 +77,8 @@ def _decide_after_failures(facts: Facts, tiers: Mapping[str, int]) -> Promote | 
 
 def _describe_branching(facts: Facts) -> str:
     """Return which instance may be starting a new branch of the log, which a promotion would prevent; or empty."""
-    for pod in facts.instance_pods:
-        if may_be_resyncing(facts, pod):
-            unknown = f"{pod.name} is unreachable, and may have the only sound copy; delete it only if it cannot return"
-            return describe_resync(pod) or unknown
+    if only_copy := describe_only_copy(facts):
+        return only_copy
     busy = _find_backtracking(facts)
     return f"{busy.name} is starting a new branch of the transaction log" if busy else ""
 

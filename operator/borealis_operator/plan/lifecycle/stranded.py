@@ -1,9 +1,10 @@
 """Detect that replay has stopped on all replicas, and choose the instance that recovers the cluster."""
 
-from borealis_engine.contract.status import InstanceStatus, ResyncStatus
+from borealis_engine.contract.status import InstanceStatus, ResyncStatus, Role
 
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.lifecycle.failing_writers import find_failing_writers
+from borealis_operator.plan.lifecycle.readers import is_sound_candidate
 
 
 def find_stranded_position(facts: Facts) -> int | None:
@@ -20,21 +21,34 @@ def find_resyncing(facts: Facts) -> Pod | None:
 
     Until the upload is complete, that pod has the only complete copy of the database. Its files outlast a restart of
     its container, so it also counts while it is unreachable, unless it was deleted or another instance is the writer.
-    So does an unreachable writer that was about to begin, because it keeps its leadership until it is fenced.
     """
     pods = (pod for pod in facts.instance_pods if pod.answers or _may_return(facts, pod))
-    return next((pod for pod in pods if (resync := _recall_resync(pod)) and (resync.running or not pod.answers)), None)
+    return next((pod for pod in pods if (resync := _recall_resync(pod)) and resync.running), None)
 
 
 def may_be_resyncing(facts: Facts, pod: Pod) -> bool:
-    """Return whether a pod may have the files of a resynchronization, so that only the user may delete it.
+    """Return whether a pod may have the files for a resynchronization, so that only the user may delete it.
 
-    After its own restart, the operator has no status of an unreachable pod, and has only the replicas as evidence.
+    That includes an unreachable writer while no reader is sound, because it keeps its files until it is fenced. After
+    its own restart, the operator has no status of an unreachable pod, and has only the replicas as evidence.
     """
-    if pod.agent.status is not None:
-        return pod is find_resyncing(facts)
-    is_needed = facts.has_stopped_replay or any(each.differing for each in facts.replicas.values())
-    return is_needed and pod.phase == "Running" and not facts.is_secondary and _may_return(facts, pod)
+    if pod is find_resyncing(facts):
+        return True
+    has_failed = facts.has_stopped_replay or any(each.differing for each in facts.replicas.values())
+    if not has_failed or pod.phase != "Running" or facts.is_secondary or not _may_return(facts, pod):
+        return False
+    last = pod.agent.status
+    was_writer = isinstance(last, InstanceStatus) and last.role is Role.WRITER and not pod.agent.refused
+    return last is None or (was_writer and not any(map(is_sound_candidate, facts.instance_pods)))
+
+
+def describe_only_copy(facts: Facts) -> str:
+    """Return the state of the pod that may have the files for a resynchronization; empty if there is none."""
+    for pod in facts.instance_pods:
+        if may_be_resyncing(facts, pod):
+            unknown = f"{pod.name} is unreachable, and may have the only sound copy; delete it only if it cannot return"
+            return describe_resync(pod) or unknown
+    return ""
 
 
 def describe_resync(pod: Pod) -> str:

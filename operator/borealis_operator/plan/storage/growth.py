@@ -22,6 +22,7 @@ AIM: Final = 0.6  # maximum usage after an expansion; some providers expand a di
 STEP: Final = 10 << 30
 SMALL: Final = 5  # a claim below one step grows by a fifth of itself
 MIB: Final = 1 << 20
+RESERVES: Final = 256 * MIB  # with more free space, a writer that is still read-only no longer enlarges the claims
 ADD_AT: Final = 0.7  # a zone gets a page node at this average usage; its fullest node uses more
 SPARE: Final = 0.63  # maximum usage of a zone after page nodes are added
 
@@ -68,7 +69,7 @@ def decide_growth(facts: Facts) -> Growth:
         size = asked if limit is None else min(asked, limit)
         return replace(_decide_nodes(facts, config, disks, hindrance), size=size, failure=failure)
     fullest = max(disks, key=lambda disk: disk.demand)
-    if fullest.demand < GROW_AT * asked:
+    if fullest.demand < GROW_AT * asked and not _stops_writer(facts, fullest, asked):
         return Growth(size=asked, failure=failure, under_way=any(disk.growing for disk in disks))
     reason = f"{fullest.node.name} has used {fullest.used / asked:.0%} of {format_bytes(asked)}"
     if fullest.incoming >= MIB:
@@ -77,6 +78,12 @@ def decide_growth(facts: Facts) -> Growth:
         reason += ", and instances spill pages to it"
     size = choose_size(asked, fullest.demand, limit=limit)
     return Growth(size=size, reason=reason, failure=failure, under_way=True)
+
+
+def _stops_writer(facts: Facts, disk: Disk, asked: int) -> bool:
+    """Return whether a claim is too small for the writer, whose reserves can exceed the share above GROW_AT."""
+    status = facts.writer.instance_status if facts.writer else None
+    return status is not None and bool(status.full) and asked - disk.used < RESERVES
 
 
 def _decide_nodes(facts: Facts, config: VolumeConfig, disks: Sequence[Disk], hindrance: str) -> Growth:

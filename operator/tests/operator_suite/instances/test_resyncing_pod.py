@@ -52,17 +52,22 @@ async def test_it_is_neither_replaced_nor_overtaken_while_it_is_unreachable(stag
     assert status_of(stage, NODE).orphaned_bytes
 
 
-async def test_a_writer_that_is_about_to_begin_is_kept_too(stage: Stage) -> None:
+@pytest.mark.parametrize("diverged", [(Role.MATERIALIZER,), (Role.MATERIALIZER, Role.READER)])
+async def test_an_unreachable_writer_is_kept_while_no_reader_is_sound(stage: Stage, diverged) -> None:
     stage.declare({"readers": 1, "engine": "mysql"})
     await stage.settle()
     writer = stage.status["writer"]
-    report(stage, stage.status["materializer"], differing=("app.t",))
-    await stage.settle()
-    assert not status_of(stage, writer).resync.running
     stage.world.unplug(stage.pod(writer)["metadata"]["uid"], silent_for=200)
+    for uid, status in stage.world.statuses.items():
+        if getattr(status, "role", None) in diverged:
+            stage.world.statuses[uid] = replace(status, differing=("app.t",))
     await reconcile(stage)
-    assert "deletionTimestamp" not in stage.pod(writer)["metadata"]
-    assert "delete it only if it cannot return" in told(stage)["Ready"]["message"]
+    if Role.READER in diverged:
+        assert "deletionTimestamp" not in stage.pod(writer)["metadata"]
+        for kind in ("Ready", "CopiesEqual"):
+            assert "delete it only if it cannot return" in told(stage)[kind]["message"]
+    else:
+        assert Role.PROMOTING in [getattr(status, "role", None) for status in stage.world.statuses.values()]
 
 
 async def test_no_instance_is_promoted_that_cannot_replay_the_log(stage, holder) -> None:

@@ -1,5 +1,7 @@
 """A volume grows for a page image before that is uploaded, however little log it replaces."""
 
+from dataclasses import replace
+
 import pytest
 
 from ..instances.test_old_evidence import report
@@ -20,6 +22,21 @@ async def test_claims_grow_in_one_step_for_their_half_of_it(stage: Stage, image:
     fill(stage, 60)
     await report(stage, "materializer", next_image=image * GIB)
     assert set(sizes(stage).values()) == {size}
+
+
+@pytest.mark.parametrize(("size", "grows"), [("200Mi", True), ("10Gi", False)])
+async def test_a_small_claim_grows_for_the_reserves_of_a_read_only_writer(stage: Stage, size: str, grows: bool) -> None:
+    allow_growth(stage)
+    stage.declare({"storage": {"className": "fast", "size": size}})
+    await stage.settle()
+    fill(stage, 0.12)
+    await stage.settle()
+    assert set(sizes(stage).values()) == {size}
+    uid = stage.pod(stage.status["writer"])["metadata"]["uid"]
+    stage.world.statuses[uid] = replace(stage.world.statuses[uid], full="the storage nodes have no space for more log")
+    await stage.settle()
+    [grown] = set(sizes(stage).values())
+    assert (grown != size) == grows
 
 
 async def test_page_nodes_are_added_for_it(stage: Stage) -> None:

@@ -124,17 +124,17 @@ static int begin(struct thread *thread, const struct statement_event *event, uns
 _Atomic unsigned long long successes, timeouts;
 
 /* Drivers implement their timeouts by KILL QUERY. Applications wait in GET_LOCK on purpose. */
-static void count_outcome(const struct statement_event *event) {
+static void count_outcome(struct thread *thread, const struct statement_event *event) {
   const bool is_late = event->error == LOCK_TIMEOUT || event->error == QUERY_TIMEOUT || event->error == INTERRUPTED;
-  if (!event->error) successes++;
-  else if (is_late && !mentions(event->query, "\nget_lock\n")) timeouts++;
+  if (is_late && !mentions(event->query, "\nget_lock\n")) timeouts++;
+  else if (!mysqld_in_transaction || !mysqld_in_transaction(thread)) successes++;
 }
 
 int on_statement(struct thread *thread, const struct statement_event *event) {
   const unsigned duties = find_duties(thread, event->command);
   const bool begins = event->step & (BEGINS | BEGINS_NESTED), vetted = begins && is_vetted(duties, event->query);
   if (!begins) hang_up();
-  if (event->step == ENDED && session.logged_in && !session.of_agent) count_outcome(event);
+  if (event->step == ENDED && session.logged_in && !session.of_agent) count_outcome(thread, event);
   if (!(duties || vetted) || (!session.logged_in && is_servers_own(thread))) return 0;
   if (begins) return begin(thread, event, duties, vetted && !session.of_agent);
   if (duties & ADJUSTED) restore_session(thread);

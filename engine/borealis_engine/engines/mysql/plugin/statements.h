@@ -4,7 +4,7 @@
 #define BOREALIS_STATEMENTS_H
 #include "mysqld.h"
 
-/* Statements of clients. mysqld's own counters omit most timeouts, and include replay and the agent. */
+/* Transactions and statements of clients. mysqld's own counters omit most timeouts, and include replay and the agent. */
 extern _Atomic unsigned long long successes, timeouts;
 
 void configure_statements(void);

@@ -8,10 +8,13 @@ from borealis_engine.engines.mysql.sql.blockers import kill
 from borealis_engine.engines.mysql.sql.session import Sessions
 
 RESET_S: Final = 0.2  # for a pool to reset a session after its last commit
-# `time` is null for a session that has sent no command yet
+# `time` is null for a session that has sent no command yet. A statement that uses no table has no transaction
 _CLIENTS: Final = """
     select id, host, coalesce(time, 0), command = 'Sleep' and not t.state <=> 'ACTIVE',
-        if(t.state = 'ACTIVE', t.timer_wait / 1e12, null)
+        if(t.state = 'ACTIVE', t.timer_wait, (
+            select max(timer_wait) from performance_schema.events_statements_current s
+            where s.thread_id = threads.thread_id and end_event_id is null
+        )) / 1e12
     from performance_schema.processlist join performance_schema.threads on processlist_id = id
     left join performance_schema.events_transactions_current t using (thread_id)
     where connection_type in ('TCP/IP', 'SSL/TLS') and command not like 'Binlog Dump%'

@@ -145,6 +145,8 @@ class MysqlCatalog:
             raise describe_renamed("account", name, new, f"run `RENAME USER {new} TO '{name}'`")
         granted = await self._recall("role", name)
         if granted is None:
+            if not account:
+                refuse_rewound(role)
             if account and not role.adopt:
                 raise SpecInvalid(NOT_ADOPTED.format(f"account {name}"))
             await self._note("role", name, {})

@@ -18,6 +18,9 @@ REHEARSAL_S: Final = 30.0  # for each consumer to reach the end of the binlog on
 _OPEN_TRANSACTIONS: Final = f"""
     select thread_id, event_id from performance_schema.events_transactions_current
     join performance_schema.threads using (thread_id) where state = 'ACTIVE' and {IS_CLIENT.format("threads")}
+    union all select thread_id, event_id from performance_schema.events_statements_current
+    join performance_schema.threads using (thread_id)
+    where end_event_id is null and processlist_command in ('Query', 'Execute') and {IS_CLIENT.format("threads")}
 """
 _CONSUMERS: Final = """
     select concat('session ', id, ' of ', user, '@', host), state like '%has sent all binlog%'

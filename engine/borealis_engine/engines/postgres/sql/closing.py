@@ -12,8 +12,11 @@ from typing import Any, Final
 
 from borealis_engine.engines.postgres.sql.session import SqlAddress, rows, session, sql_errors
 
+# An aborted transaction no longer shows its beginning
 _CLIENTS: Final = """
-    select pid, client_port, coalesce(extract(epoch from now() - xact_start), 0)::float8 from pg_stat_get_activity(null)
+    select pid, client_port, coalesce(extract(epoch from now() - case state
+        when 'idle in transaction (aborted)' then state_change else xact_start end), 0)::float8
+    from pg_stat_get_activity(null)
     where backend_type = 'client backend' and client_addr = coalesce(%s::inet, client_addr)
 """
 

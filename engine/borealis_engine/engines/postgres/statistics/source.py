@@ -75,7 +75,8 @@ class PostgresStatistics:
             figures = await read_figures(connection)
             await self._count_own_commits(connection)
         self._temp_files = await asyncio.to_thread(measure_temp_files, self._data)
-        totals = replace(figures.totals, timeouts=self._timeouts, successes=figures.totals.commits - self._own_commits)
+        ended = figures.totals.commits - self._own_commits + figures.totals.rollbacks  # a pool rolls its reads back
+        totals = replace(figures.totals, timeouts=self._timeouts, successes=ended - self._timeouts)
         return replace(figures, totals=totals, temp_used_bytes=self._temp_files.total())
 
     async def list_holders(self) -> Sequence[Culprit]:

@@ -1,6 +1,7 @@
 """Publishes how far the log is known to replay. A writer needs that to give up its own files (`agent.only_copy`)."""
 
 from contextlib import closing
+from dataclasses import replace
 from typing import Final
 
 from borealis_engine.instance.agent.attachment import Attachment
@@ -14,18 +15,21 @@ NOTHING: Final = Replayed(lsn=1)  # unlike an empty report, it shows that the cl
 
 
 async def publish_replay_position(attachment: Attachment, volume: Volume) -> None:
-    """Tell the members each new position of the materializer, until cancelled."""
+    """Tell the members each new position of the materializer, and whether its replay has failed, until cancelled."""
     known = Replayed()
     with closing(Connections(volume)) as connections:
         while True:
-            if (replayed := _find_position(attachment)) > known:
+            if attachment.is_stranded or attachment.following.progress.differing:  # a member forgets it in a restart
+                failure = replace(max(known, NOTHING), has_failed=True)
+                known = await exchange_replayed(connections, failure) or known
+            elif (replayed := _find_position(attachment)) > known:
                 known = await exchange_replayed(connections, replayed) or known
             await sleep_or_rest(LOOK_S)
 
 
 def _find_position(attachment: Attachment) -> Replayed:
     progress = attachment.following.progress
-    if attachment.replica is None or attachment.replay_error or progress.differing or not progress.replay:
+    if attachment.replica is None or attachment.replay_error or not progress.replay:
         return NOTHING
     records = attachment.replica.records
     epoch, _ = attachment.where

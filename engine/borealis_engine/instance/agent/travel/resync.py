@@ -37,7 +37,6 @@ from borealis_engine.service.host.errors import DirectoryDamaged
 from borealis_engine.volume.client.blob_names import read_names
 from borealis_engine.volume.client.blob_stream import BlobStream
 from borealis_engine.volume.client.errors import BlobAbsent, BlobsLost, FeedBroken, SpillUnreachable
-from borealis_engine.volume.client.log.leadership import Leadership
 from borealis_engine.volume.core.history import STRANDED, backtracks, branch_start
 from borealis_engine.volume.core.messages import History
 from borealis_engine.volume.proto.manifest import parse_manifest
@@ -104,6 +103,7 @@ class Resync:
         self._on_change = on_change
         self._wanted = asyncio.Event()
         self._is_abandoned = False  # `forget` resets it
+        self._is_hurried = False  # the agent is about to exit
         if list_kept(setup.data):  # the operator must never see this pod without its claim to the only copy
             self.status = ResyncStatus(running=True, message=IMAGING)
 
@@ -120,12 +120,16 @@ class Resync:
         if lsn > branch_start(history) and not self._wanted.is_set():
             self._wanted.set()
             assert self._attachment.replica is not None
-            self._attachment.replica.only_copy.is_certain = True
+            self._attachment.replica.only_copy.note_resync_request()
             self._tell("it is about to begin")
 
     def abandon_failed(self) -> None:
         """Discard the files if the resynchronization has failed, because the user recovers in another way."""
         self._is_abandoned = self.status is not None and self.status.failed
+
+    def hurry(self) -> None:
+        """Begin a requested resynchronization whatever it waits for. Only stopped files outlast the container."""
+        self._is_hurried = True
 
     def forget(self) -> None:
         """Clear the resynchronization request and its status, because the writer's server has stopped."""
@@ -151,15 +155,16 @@ class Resync:
         finally:
             waiting.cancel()
         rest = find_rest(history, time.time())
-        if (left := began + rest - time.monotonic()) > 0 and not leadership.ended.done():
-            self._tell(f"it begins {rest:.0f} s after the last one, so that clients can work in between")
-            await asyncio.wait({leadership.ended}, timeout=left)
         while not leadership.ended.done():
-            blocker = _find_lapse(leadership) or explain_wait() or _find_defect(replica)
-            if not blocker:
+            left = began + rest - time.monotonic()
+            blocker = explain_wait() or _find_defect(replica)
+            if self._is_hurried or (left <= 0 and not blocker):
                 await self._run(writing, replica, replica.changes)
                 return True
-            self._tell(f"it cannot begin: {blocker}")
+            if left > 0:
+                self._tell(f"it begins {rest:.0f} s after the last one, so that clients can work in between")
+            else:
+                self._tell(f"it cannot begin: {blocker}")
             await asyncio.wait({leadership.ended}, timeout=AGAIN_S)
         return False
 
@@ -252,7 +257,7 @@ class Resync:
         log.error("the replicas cannot be resynchronized from this writer's data files: %s", failure)
         self._report(ResyncStatus(running=True, failed=True, message=failure))
         self._attachment.state.become(Role.PROMOTING, f"the resynchronization has failed: {failure}")
-        while not self._is_abandoned:
+        while not (self._is_abandoned or self._is_hurried):
             await asyncio.sleep(AGAIN_S)
             with suppress(FeedBroken):  # the status already has the more important error
                 await self._branching.find_history(after=ended.epoch)
@@ -307,11 +312,6 @@ class Resync:
         if status != self.status:
             self.status = status
             self._on_change()
-
-
-def _find_lapse(leadership: Leadership) -> str:
-    has_lapsed = leadership.lease_until <= asyncio.get_running_loop().time()
-    return "the writer reaches no write quorum, and answers no client until it does" if has_lapsed else ""
 
 
 def _find_defect(replica: Replica) -> str:

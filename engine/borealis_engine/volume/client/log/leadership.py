@@ -172,9 +172,9 @@ class Leadership(LeadershipState):
             self.on_durable(self._core.durable)  # the log writer then offers what has waited
             self._carry_on()
 
-    def persist(self) -> None:
-        """Let the leadership outlast its lease. The server itself must then refuse to answer while that has expired."""
-        self._core.is_persistent = True
+    def persist(self, *, is_wanted: bool) -> None:
+        """Set whether the leadership outlasts its lease. The server itself must then refuse to answer meanwhile."""
+        self._core.is_persistent = is_wanted
 
     def retain(self, plan: Retention) -> None:
         """Tell the storage nodes which page images to keep, and from which LSN (the floor) to keep log.

@@ -64,6 +64,8 @@ async def refuse_renamed_role(connection: Session, role: DeclaredRole) -> None:
     if uid == role.uid:
         for new, old in await rows(connection, _RENAMED_ROLE, (role.name, oid)):
             raise describe_renamed("role", role.name, str(new), f"run `ALTER ROLE {new} RENAME TO {old}`")
+    else:
+        refuse_rewound(role)
 
 
 async def _read_identity(connection: Session, kind: str, name: str) -> tuple[str | None, int | None]:
