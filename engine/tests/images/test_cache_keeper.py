@@ -109,6 +109,20 @@ async def test_without_space_on_the_storage_nodes_only_the_growth_of_files_fails
     assert await cached.run(FILL + "print(attempt(opened('sort.tmp'), 8))") == "done"
 
 
+async def test_the_cause_of_a_failed_write_is_kept_until_pages_are_spilled_again(cached, monkeypatch):
+    """A server that aborts may delete files before the agent asks for the cause."""
+    monkeypatch.setattr(cache_keeper, "REFUSED_S", 0.5)
+    cached.store.failure = SpillRefused("the storage nodes are full")
+    assert await cached.run(FILL + f"print(attempt(opened('sort.tmp'), {2 * DISK}))") == "ENOSPC"
+    await cached.run("os.unlink('sort.tmp')")
+    await eventually(lambda: not cached.cache.usage.refusal, seconds=60)
+    assert "the storage nodes are full" in cached.cache.usage.last_refusal
+    cached.store.failure = None
+    monkeypatch.setattr(cache_keeper, "REFUSED_S", math.inf)
+    await cached.run(FILL + f"fill(opened('tables/new'), {DISK})")
+    assert not cached.cache.usage.last_refusal
+
+
 @pytest.mark.parametrize(
     ("is_writer", "name", "result"),
     [

@@ -569,7 +569,8 @@ def _note_refusal(attachment: Attachment, replica: Replica) -> None:
     space.
     """
     if replica.cache is not None and not attachment.serving.is_set():
-        attachment.cache_report.ended_by = replica.cache.usage.refusal
+        usage = replica.cache.usage
+        attachment.cache_report.ended_by = usage.refusal or usage.last_refusal
 
 
 def _note_end(attachment: Attachment, replica: Replica) -> None:

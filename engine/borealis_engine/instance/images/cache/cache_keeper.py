@@ -40,6 +40,7 @@ FORGOTTEN_S: Final = 120.0  # the REFUSED_S period starts over after this long w
 ROUND_PAGES: Final = 4 * BLOB_PAGES  # the most pages that one round frees
 GRANT: Final = MIB  # bytes that the server may write without asking again, once nothing can be freed
 AT_LIMIT: Final = "the spilled pages have reached their limit (spec.storage.spillLimit)"
+UNSPILLABLE: Final = "files that cannot be spilled fill the disk (spec.instance.scratch.size)"
 NO_SPACE: Final = (
     "the storage nodes have no space for the changed pages; raise spec.storage.maxSize, or enlarge the claims"
 )
@@ -64,6 +65,7 @@ class CacheKeeper:
         self._rounds = 0.0  # completed rounds; infinite once the keeper has stopped
         self._demands: list[int] = []  # the bytes beyond the reserve for which each caller waits
         self._is_exhausted = False  # the last round has found that no more space can be freed
+        self.last_refusal = ""  # why a write has failed, even if the server has freed space since; reset by an upload
         self._spill_error = ""  # why the last upload has failed
         self._refused_since = math.inf  # by the monotonic clock
         self._spill_backoff = Backoff(0.1)
@@ -78,7 +80,7 @@ class CacheKeeper:
         if self._head.refusal != GrowthRefusal.NOTHING:
             return AT_LIMIT
         if self._is_exhausted and self._disk.free < self._limits.own_reserve:
-            return self._spill_error or "files that cannot be spilled fill the disk (spec.instance.scratch.size)"
+            return self._spill_error or UNSPILLABLE
         return ""
 
     @property
@@ -155,6 +157,7 @@ class CacheKeeper:
         if await self._wait(request.size, lambda: self._limits.reserve, lowest=lowest, fails_only_statement=True):
             return True
         if self._disk.free < lowest + request.size:
+            self.last_refusal = self._spill_error or UNSPILLABLE
             return False
         if self._disk.free > self._limits.own_reserve + 2 * GRANT:
             self._head.credit = GRANT
@@ -320,6 +323,7 @@ class CacheKeeper:
         if self._spill_error:
             log.info("resumed spilling changed pages to the storage nodes")
         self._spill_error = ""
+        self.last_refusal = ""
         self._refused_since = math.inf
         self._spill_backoff.reset()
 

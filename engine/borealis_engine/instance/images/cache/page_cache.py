@@ -53,6 +53,7 @@ class CacheUsage:
     waited_s: float  # for how long writes have waited for space, all together
     permanent: int | None = None  # of `spilled`, what only a restart frees; None if a re-base does
     refusal: str = ""  # why statements cannot enlarge files now; empty if they can
+    last_refusal: str = ""  # see `CacheKeeper.last_refusal`
 
 
 class PageCache:
@@ -186,6 +187,7 @@ class PageCache:
             spilled_pages=self.spilled.written,
             waited_s=self._keeper.waited_s,
             refusal=self._keeper.refusal,
+            last_refusal=self._keeper.last_refusal,
         )
 
     @asynccontextmanager
