@@ -250,17 +250,19 @@ async def test_a_renamed_role_gets_no_twin_and_a_dropped_one_is_recreated(writer
 
 @pytest.mark.long
 async def test_a_backtrack_past_an_adoption_creates_no_twin(writer):
-    await ask(writer, SPEC, "create database first_name")
+    assert await declare(writer, replace(role("namesake"), uid="an earlier object")) == {}
+    await ask(writer, SPEC, "create database first_name", "drop user namesake")
     before = await read_clock(writer, SPEC)
     await ask(writer, SPEC, "drop database first_name", "create database second_name")
     adopted = DeclaredDatabase(name="second_name", uid="adopted", adopt=True, declared_at=time.time())
     created = DeclaredDatabase(name="created", uid="created", declared_at=time.time())
-    member = replace(role("member"), uid="member", adopt=True, declared_at=time.time())
-    assert await declare(writer, adopted, created, member) == {}
+    roles = [replace(role(name), uid=name, adopt=True, declared_at=time.time()) for name in ("newcomer", "namesake")]
+    assert await declare(writer, adopted, created, *roles) == {}
     await writer.backtrack("back", before)
-    problems = await declare(writer, adopted, created, member)
+    problems = await declare(writer, adopted, created, *roles)
     assert {name: problem.startswith(REWOUND) for name, problem in problems.items()} == {
         "second_name": True,
-        "member": True,
+        "newcomer": True,
+        "namesake": True,
     }
     assert await declare(writer, replace(adopted, uid="again", declared_at=time.time())) == {}

@@ -91,7 +91,7 @@ class MysqlCatalog:
         """
         granted = await self._keep_login(role)
         await self._revoke_others(role, granted)
-        if (wanted := {"grants": dict(role.grants), "roles": list(role.member_of)}) != granted:
+        if (wanted := {"uid": role.uid, "grants": dict(role.grants), "roles": list(role.member_of)}) != granted:
             await self._note("role", role.name, wanted)
         problems = list[str]()
         held = await self._list_privileges(role.name)
@@ -144,9 +144,10 @@ class MysqlCatalog:
             _, new = marked[0]
             raise describe_renamed("account", name, new, f"run `RENAME USER {new} TO '{name}'`")
         granted = await self._recall("role", name)
+        has_existed = granted is not None and granted.get("uid") == role.uid
+        if not account and not has_existed:
+            refuse_rewound(role)
         if granted is None:
-            if not account:
-                refuse_rewound(role)
             if account and not role.adopt:
                 raise SpecInvalid(NOT_ADOPTED.format(f"account {name}"))
             await self._note("role", name, {})
