@@ -57,7 +57,8 @@ class BlockingHistory:
         if not outcomes.timeouts:
             self._untroubled_sample = self._sample
         found = [danger for queue in queues if (danger := self._judge_queue(queue, limits, now))]
-        if not found and figures.longest_lock_wait_s >= (STILL_BLOCKED_S if self._blocked else limits.lock_wait_s):
+        threshold_s = STILL_BLOCKED_S if self._blocked else limits.lock_wait_s
+        if not found and figures.longest_lock_wait_s >= threshold_s:
             whole = LockQueue(blocker=None, waiters=figures.lock_waits, longest_wait_s=figures.longest_lock_wait_s)
             found = [dangers.describe_lock_waits(max(queues, key=lambda each: each.longest_wait_s, default=whole))]
         if found:
