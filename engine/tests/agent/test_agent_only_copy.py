@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 
 import pytest
 from borealis_engine.contract import names
-from borealis_engine.contract.status import BacktrackRequest, BacktrackStage, ResyncRequest, Role
+from borealis_engine.contract.status import BacktrackRequest, BacktrackStage, ResyncRequest, Role, Turn
 from borealis_engine.instance.agent.free_space import HEADROOM
 from borealis_engine.instance.agent.only_copy import RESTART
 from borealis_engine.testing import StorageNodes
@@ -222,6 +222,22 @@ async def test_sigterm_begins_a_resynchronization_that_waits_and_the_next_contai
     await writer.kill()
     await writer.start()
     await pods.finish_resync()
+    assert await pods.read() == expected
+
+
+async def test_sigterm_resynchronizes_although_no_operator_has_requested_it(pods):
+    writer = pods.writer
+    assert await writer.put(names.TURN, Turn(allowed=True).to_json()) == 200
+    await break_replay(writer)
+    await pods.insert()
+    expected = await pods.read()
+    await eventually(lambda: "keeps its files" in writer.log(), writer.log, seconds=DEADLINE_S)
+    await pods.maker.kill()
+    writer.process.terminate()
+    await eventually(lambda: writer.process.returncode is not None, writer.log, seconds=DEADLINE_S)
+    assert "its files are kept" in writer.log()
+    await writer.start()
+    await writer.ready(Role.WRITER)
     assert await pods.read() == expected
 
 

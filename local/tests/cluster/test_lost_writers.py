@@ -16,6 +16,8 @@ from borealis_engine.service.host.signals import signal_all
 from borealis_local.ledger.drivers import FAILURES, connect
 from borealis_local.ledger.register import Access, find_anomalies
 from borealis_local.local_cluster import LocalCluster
+from borealis_local.soak.mysql.workload import MysqlWorkload
+from borealis_local.soak.postgres.workload import PostgresWorkload
 from borealis_local.soak.processes import find_processes, read_variable
 from borealis_local.state import State
 from borealis_local.statuses import StatusReader
@@ -239,3 +241,20 @@ async def test_a_restarted_container_finds_moved_storage_nodes_without_an_operat
         kill_container(shop, writer.name)
         await await_writer(shop, writer.epoch)
         await await_instance(shop, lambda it: it.name == writer.name and it.role in (Role.READER, Role.WRITER))
+
+
+@pytest.mark.parametrize("engine", ["postgresql", pytest.param("mysql", marks=pytest.mark.mysql)])
+def test_the_only_copy_outlasts_the_deletion_of_its_pod(shop, engine):
+    """The pod ends after it has written the new branch, so another instance must hold the election that confirms it."""
+    before = shop.status()
+    writer = before["writer"]
+    workload = MysqlWorkload() if engine == "mysql" else PostgresWorkload()
+    with stopped_operator(shop):
+        workload.break_replay(shop)
+        shop.ask("create table later (i int primary key)")
+        shop.ask("insert into later values (1)")
+        shop.until(lambda: "keeps its files" in shop.borealis("local", "logs", writer), "replay has not stopped")
+        shop.client().request("DELETE", f"/api/v1/namespaces/default/pods/{writer}")
+        shop.until(lambda: writer not in shop.names("pods"), "the pod stays")
+    shop.until(lambda: shop.status()["epoch"] > before["epoch"] and shop.healthy(), "the cluster does not return")
+    assert shop.ask("select i from later") == shop.ask("select i from later", reader=True) == [1]

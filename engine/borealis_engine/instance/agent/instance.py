@@ -59,7 +59,7 @@ from borealis_engine.volume.client.errors import Cause, LeadershipEnded
 from borealis_engine.volume.client.log.leadership import Leadership
 from borealis_engine.volume.client.members import Members
 from borealis_engine.volume.core.effects import Elected
-from borealis_engine.volume.core.history import branch_start
+from borealis_engine.volume.core.history import branch_start, needs_election
 from borealis_engine.volume.core.journal import NOBODY
 from borealis_engine.volume.core.leading.fault_detection import MemberHealth, slow_members
 from borealis_engine.volume.core.messages import History
@@ -316,7 +316,9 @@ class Instance:
             if attachment.replica is None:
                 # Without a history, the volume is to be created here
                 history, durable = await attachment.find_volume(self._wanted)
-                if history:
+                if needs_election(history, durable) and not self._backtracker.is_busy:
+                    await self.succession.await_election(self._wanted)
+                elif history:
                     try:
                         with suppress(StandbyClosed):  # once elected, the instance can promote it all the same
                             await self._attach(history, durable)
@@ -351,6 +353,9 @@ class Instance:
 
     async def drain(self, serving: asyncio.Task[None]) -> None:
         """Drain after SIGTERM. A reader serves until it has left the endpoints; a writer waits for a switchover."""
+        replica = self.attachment.replica
+        if replica is not None and (failed_at := replica.only_copy.failed_at):
+            self.want_resync(failed_at)  # no operator may be running to request it
         if self._resync.status is not None:
             self._resync.hurry()
             await asyncio.wait({serving})  # for as long as Kubernetes allows: no other pod has all commits
@@ -365,7 +370,7 @@ class Instance:
                     writing, self._libraries.closing, is_serverless=self.auto_pause is not None
                 )
                 await asyncio.wait({serving, ending}, return_when=asyncio.FIRST_COMPLETED)
-        elif self._state.role is Role.READER and (replica := self.attachment.replica) is not None:
+        elif self._state.role is Role.READER and replica is not None:
             self._state.begin_draining()
             await asyncio.wait({serving}, timeout=DRAIN_S)
             if not serving.done() and self._state.role is Role.READER and self.attachment.replica is replica:

@@ -15,7 +15,7 @@ from contextlib import closing
 from dataclasses import dataclass
 from typing import Final
 
-from borealis_engine.contract.volume import Epoch
+from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.instance.images.cache.page_cache import PageCache
 from borealis_engine.service.grid import sleep_on_grid
 from borealis_engine.service.rest import is_resting, sleep_or_rest
@@ -48,7 +48,6 @@ class OnlyCopy:
     def __init__(self) -> None:
         self._is_certain = False  # the operator has requested a resynchronization; nothing resets it
         self._may_persist = False
-        self._is_persistent = False  # whether the leadership outlasts its lease
         self._replayed = Replayed()  # the furthest report that `watch_replay` has heard
         self._writer: tuple[Leadership, Members] | None = None
         self._requests: dict[str, _PendingRestart] = {}  # by problem
@@ -70,6 +69,11 @@ class OnlyCopy:
     def has_lapsed(self) -> bool:
         """Whether the instance is a writer whose lease has expired."""
         return self._writer is not None and self._writer[0].lease_until <= time.monotonic()
+
+    @property
+    def failed_at(self) -> Lsn | None:
+        """The LSN after which the materializer's replay has stopped or diverged; None if it reports no failure."""
+        return Lsn(self._replayed.lsn) if self._replayed.has_failed else None
 
     def note_promotion(self, leadership: Leadership, members: Members, *, may_persist: bool) -> None:
         """Record that the directory now receives commits before any other.
@@ -118,7 +122,7 @@ class OnlyCopy:
         request.last_at = now
         with closing(Connections(members)) as connections:
             replayed = await exchange_replayed(connections, Replayed())
-        if self._is_certain or replayed is None:
+        if self._is_certain or replayed is None or replayed.has_failed:
             return False
         return replayed == Replayed() or replayed >= request.end
 
@@ -128,12 +132,13 @@ class OnlyCopy:
             await sleep_on_grid(2 * ASK_S)
 
     def _update_persistence(self) -> None:
-        is_wanted = self._may_persist and (self._is_certain or self._replayed.has_failed)
-        if self._writer is not None and is_wanted != self._is_persistent:
-            self._is_persistent = is_wanted
-            self._writer[0].persist(is_wanted=is_wanted)
-            if is_wanted:
-                log.warning("replay has stopped or diverged, so the writer keeps its files even without a quorum")
+        if self._writer is None or not self._may_persist:
+            return
+        leadership, _ = self._writer
+        is_wanted = self._is_certain or self._replayed.has_failed
+        if is_wanted and not leadership.is_persistent:
+            log.warning("replay has stopped or diverged, so the writer keeps its files even without a quorum")
+        leadership.is_persistent = is_wanted
 
     def _list_open(self) -> dict[str, _PendingRestart]:
         since = time.monotonic() - SOLVED_S

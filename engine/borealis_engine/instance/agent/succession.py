@@ -27,12 +27,14 @@ from borealis_engine.service.rest import stir
 from borealis_engine.volume.client.connections import Connections
 from borealis_engine.volume.client.log.committed_end import NOBODY, ask_pre_vote
 from borealis_engine.volume.client.members import Members
+from borealis_engine.volume.core.history import needs_election
 from borealis_engine.volume.core.leading.elector import Elector, Stand
 from borealis_engine.volume.core.messages import WATCH, PreVote, PreVoteReply, Reason
 from borealis_engine.volume.transport.tasks import start_task, stop_tasks
 
 log = logging.getLogger(__name__)
 KEPT: Final = "turn.json"
+UNCONFIRMED: Final = "waiting for the election that confirms the new branch of the log"
 
 
 class Succession:
@@ -57,6 +59,7 @@ class Succession:
         self._attachment = attachment
         self._members = members
         self._kept = setup.run / KEPT
+        self._lease = lease
         self._stand = stand
         self._on_change = on_change
         self._elector = Elector(lease=lease, now=time.monotonic())
@@ -132,6 +135,20 @@ class Succession:
             await stop_tasks(*asking.values())
             await long_watch.aclose()
             self._connections.close()
+
+    async def await_election(self, wanted: asyncio.Event) -> None:
+        """Wait without a replica while the volume `needs_election`, or until this instance is `wanted` as a candidate.
+
+        The instance that has written the branch normally campaigns at once, but its pod may have ended.
+        """
+        attachment = self._attachment
+        attachment.crashes.forget()
+        attachment.state.become(Role.STARTING, UNCONFIRMED)
+        began = time.monotonic()
+        while not wanted.is_set() and needs_election(*await attachment.find_volume(wanted)):
+            if self.turn.allowed and time.monotonic() - began > (1 + self.turn.place) * self._lease:
+                self._stand()
+            await attachment.pause(wanted)
 
     def _find_followed(self) -> int:
         """Return the last epoch in which log is known to have been written. A failed promotion's epoch may be empty."""

@@ -150,3 +150,12 @@ def describe_version(major: str, history: History) -> DataVersion:
 def find_logged_epoch(history: History, durable: Lsn) -> Epoch:
     """Return the latest epoch that has durable log, or 0. An election alone writes none."""
     return next((entry.epoch for entry in reversed(history) if entry.start < durable), Epoch(0))
+
+
+def needs_election(history: History, durable: Lsn) -> bool:
+    """Return whether no replica can start before the next election.
+
+    That is so if a branch that abandons unreplayable log has been written, but is not final yet (see `backtracks`).
+    """
+    mark = history[-1].backtrack if history else None
+    return mark is not None and mark.name.startswith(STRANDED) and history[-1].start < durable

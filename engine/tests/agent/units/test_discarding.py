@@ -17,6 +17,7 @@ from borealis_engine.volume.core.messages import Replayed
         pytest.param(Replayed(epoch=3, lsn=99), False, False, id="behind"),
         pytest.param(Replayed(epoch=2, lsn=200), False, False, id="in log that an election has discarded"),
         pytest.param(Replayed(epoch=3, lsn=100), True, False, id="another replica has diverged"),
+        pytest.param(Replayed(epoch=3, lsn=200, has_failed=True), False, False, id="replay has failed later"),
         pytest.param(Replayed(), False, True, id="no materializer"),
         pytest.param(None, False, False, id="no answer"),
     ],

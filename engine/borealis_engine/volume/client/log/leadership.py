@@ -42,7 +42,7 @@ ADOPTION_S: Final = 0.5  # the same for a relay whose region has become the prim
 
 
 class LeadershipState:
-    """Read-only properties of a candidate or leader, as of the last event that its state machine has processed."""
+    """The properties of a candidate or leader, as of the last event that its state machine has processed."""
 
     _core: Proposer
     _held = False  # see `hold_log`
@@ -69,6 +69,15 @@ class LeadershipState:
         A new retention plan must not set a lower floor.
         """
         return self._core.floor
+
+    @property
+    def is_persistent(self) -> bool:
+        """Whether the leadership outlasts its lease. The server itself must then refuse to answer meanwhile."""
+        return self._core.is_persistent
+
+    @is_persistent.setter
+    def is_persistent(self, is_wanted: bool) -> None:
+        self._core.is_persistent = is_wanted
 
 
 class Leadership(LeadershipState):
@@ -171,10 +180,6 @@ class Leadership(LeadershipState):
         if not held and not self._closed:
             self.on_durable(self._core.durable)  # the log writer then offers what has waited
             self._carry_on()
-
-    def persist(self, *, is_wanted: bool) -> None:
-        """Set whether the leadership outlasts its lease. The server itself must then refuse to answer meanwhile."""
-        self._core.is_persistent = is_wanted
 
     def retain(self, plan: Retention) -> None:
         """Tell the storage nodes which page images to keep, and from which LSN (the floor) to keep log.

@@ -11,7 +11,6 @@ configuration can form a quorum, and the epoch that the new member promises is a
 promised before.
 """
 
-import math
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
@@ -88,7 +87,6 @@ class Leader:
         self.window = Window(NOWHERE, limit)
         self.deposed: Deposed | None = None  # set once; then the leadership is over
         self.announce_at: float | None = None  # when to send the durable LSN; None if an append has announced it
-        self.is_persistent = False  # see `Proposer.is_persistent`
         self._owner = owner
         self._emit = emit
         self._lease_held = NEVER  # end of the lease that an older configuration's quorum has given
@@ -108,11 +106,6 @@ class Leader:
     def lease_until(self) -> float:
         """The time at which the leader's lease expires, unless further acknowledgements extend it."""
         return max(self._lease_held, self.electorate.heard + LEASE_SHARE * self._lease)
-
-    @property
-    def ends_at(self) -> float:
-        """The time at which the leader deposes itself, unless further acknowledgements extend its lease."""
-        return math.inf if self.is_persistent else self.lease_until
 
     @property
     def capacity(self) -> int:
@@ -367,9 +360,9 @@ class Leader:
 
     # --- time ---------------------------------------------------------------------------------------------------
 
-    def tick(self, now: float) -> None:
+    def tick(self, now: float, *, outlasts_lease: bool = False) -> None:
         """Send heartbeats, repeat Prepare for members that have not joined, and check the lease."""
-        if now >= self.ends_at:
+        if now >= self.lease_until and not outlasts_lease:
             self.deposed = Deposed(
                 reason=f"no quorum answered what was sent after {self.lease_until:.3f}", fenced=False
             )

@@ -281,8 +281,7 @@ class Proposer(ProposerState):
             if self._campaign.stage is CampaignStage.WON:
                 self._become_leader(now)
             return
-        self._leader.is_persistent = self.is_persistent and self._established
-        self._leader.tick(now)
+        self._leader.tick(now, outlasts_lease=self.is_persistent and self._established)
         self._lateness.observe([self._peers[member.id] for member in self.config.members], now)
         self._conclude(self._leader, now)
 
@@ -302,8 +301,10 @@ class Proposer(ProposerState):
             return due
         if self._leader is None:
             return self._ticked + self._campaign_tick
+        if not (self.is_persistent and self._established):
+            due = min(due, self._leader.lease_until)
         soon = self._leader.announce_at
-        return max(self._ticked, min(due, self._leader.ends_at, due if soon is None else soon))
+        return max(self._ticked, due if soon is None else min(due, soon))
 
     def effects(self) -> list[fx.ProposerEffect]:
         """Return, in order, the I/O actions and notifications that the state machine emitted since the last call."""
