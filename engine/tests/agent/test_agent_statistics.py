@@ -350,6 +350,7 @@ async def test_a_queue_that_moves_is_no_danger(writer, configure, engine):
 async def test_the_connection_limits_of_a_role_and_a_database_are_watched(writer, engine):
     if engine == "mysql":
         await ask(writer, SPEC, "create user web identified by 'secret'", "grant select on app.* to web")
+        await ask(writer, SPEC, "create user web@localhost identified by 'has no limit'")
         limits = {DangerReason.ROLE_NEAR_LIMIT: "alter user web with max_user_connections {}"}
     else:
         await ask(writer, SPEC, "create user web password 'secret'")

@@ -8,7 +8,7 @@ from borealis_engine.contract.mysql_names import render_xid
 from borealis_engine.contract.mysql_waits import FLUSH_WAITS, ROW_HOLDERS
 from borealis_engine.engines.mysql.sql.session import Sessions
 from borealis_engine.engines.mysql.statistics.figures import CLIENTS
-from borealis_engine.instance.sql_engine.statistics import ClientGroup, Culprit, LimitUse, LockWait
+from borealis_engine.instance.sql_engine.statistics import ClientGroup, Culprit, LockWait
 
 MOST_HOPS: Final = 8  # along a chain of waits
 MOST_PREPARED: Final = 1000
@@ -32,16 +32,6 @@ _NEXT_BLOCKER: Final = f"""
 _LARGEST_GROUP: Final = f"""
     select user, db, if(count(distinct host) = 1, min(host), ''), count(*), sum(is_idle) from {CLIENTS}
     where is_connection group by user, db order by count(*) desc limit 1
-"""
-# A thread does not show its account, so the accounts with one user name count together
-_LIMIT_USES: Final = f"""
-    select user, connections, sum(most) from (
-        select cast(user as binary) as user, count(*) as connections from {CLIENTS} where is_connection group by 1
-    ) used join (
-        select cast(user as binary) as user,
-            coalesce(nullif(max_user_connections, 0), @@global.max_user_connections) as most
-        from mysql.user
-    ) accounts using (user) group by user, connections having min(most) > 0
 """
 _LARGEST_TABLESPACE: Final = """
     select id, sum(size) from information_schema.innodb_session_temp_tablespaces where state = 'ACTIVE'
@@ -105,12 +95,6 @@ async def find_largest_group(sessions: Sessions) -> ClientGroup | None:
     [(user, database, host, count, idle)] = found
     culprit = Culprit(kind=CulpritKind.USER, name=user or "", database=database or "", client=host or "")
     return ClientGroup(culprit, count, int(idle or 0))
-
-
-async def list_limit_uses(sessions: Sessions) -> list[LimitUse]:
-    """Return the connections of the users that have a limit, of their own or by the parameter."""
-    found = await sessions.rows(_LIMIT_USES)
-    return [LimitUse(user.decode(), True, count, int(limit)) for user, count, limit in found]
 
 
 async def find_temp_user(sessions: Sessions, used: int) -> Culprit | None:

@@ -6,7 +6,7 @@ from contextlib import AbstractAsyncContextManager
 from borealis_engine.contract.monitoring import MetricQuery
 from borealis_engine.contract.statistics import ServerFigures
 from borealis_engine.engines.mysql.sql.session import Sessions
-from borealis_engine.engines.mysql.statistics import culprits, monitor, schemas
+from borealis_engine.engines.mysql.statistics import accounts, culprits, monitor, schemas
 from borealis_engine.engines.mysql.statistics.figures import COUNT_ROLLBACKS, read_figures
 from borealis_engine.instance.sql_engine.statistics import (
     ClientGroup,
@@ -60,7 +60,7 @@ class MysqlStatistics:
 
     async def list_limit_uses(self) -> Sequence[LimitUse]:
         """Return the connections of the users that have MAX_USER_CONNECTIONS. A database has no limit."""
-        return await culprits.list_limit_uses(self._sessions)
+        return await accounts.list_limit_uses(self._sessions)
 
     async def find_lock_user(self) -> Culprit | None:
         """Return None: mysqld has no lock table of a fixed size."""
