@@ -72,6 +72,8 @@ def _check_operator(seen: Observation, zones: Sequence[Zone]) -> Iterator[Findin
         message = "no operator has acted on this DBCluster yet"
     elif NOT_READY in states:
         message = "the status is out of date: it reports pods as healthy that are gone or not ready"
+    elif seen.gauges.get(seen.status.writer, {}).get("borealis_instance_epoch", 0) > seen.status.epoch > 0:
+        message = "the status is out of date: an election has taken place, and the writer endpoint may refuse clients"
     elif 0 < seen.status.observed_generation < generation:
         message = "the operator has not acted on the last change of the spec yet"
     else:
