@@ -18,6 +18,7 @@ from borealis_manage.cli.options import (
     on_kubernetes,
 )
 from borealis_manage.cli.restores import restore_database
+from borealis_manage.errors import CommandError
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters, declarations
 from borealis_manage.operations.declarations import DATABASE, ROLE
@@ -159,7 +160,11 @@ def rotate(
     changed = declarations.rotate_password(
         client, declarations.select_role(client, clusters.read_named(client, cluster), name)
     )
-    _finish(client, ROLE, changed, f"role {name} has a new password", seconds=timeout if wait else None, form=form)
+    try:
+        _finish(client, ROLE, changed, f"role {name} has a new password", seconds=timeout if wait else None, form=form)
+    except CommandError as error:
+        error.add_detail("The rotation is not withdrawn, so logins may already need the password in the role's Secret.")
+        raise
 
 
 @roles.command()

@@ -100,7 +100,7 @@ class Gate(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """End the leadership, because mysqld has exited."""
-        self._leadership.end("MySQL has left the gate", Cause.SERVER_DIED)
+        self._leadership.end("MySQL has closed its log connection, as it does when it exits", Cause.SERVER_DIED)
 
     def note_durable(self, lsn: Lsn) -> None:
         """Advance the durable LSN, release the commits that it covers, and resume appending."""
