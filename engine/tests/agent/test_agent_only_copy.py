@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 import pytest
 from borealis_engine.contract import names
 from borealis_engine.contract.status import BacktrackRequest, BacktrackStage, ResyncRequest, Role, Turn
+from borealis_engine.engines.mysql.log.comparison import AFTER_DDL_S
 from borealis_engine.instance.agent.free_space import HEADROOM
 from borealis_engine.instance.agent.only_copy import RESTART
 from borealis_engine.testing import StorageNodes
@@ -135,8 +136,13 @@ async def test_the_pages_stay_although_a_diverged_replica_has_replayed_past_them
     await pods.spill(60)
     await run_unlogged(pods.writer, "update app.noise set s = 'only the writer has this' where i = 1")
     await run_unlogged(pods.writer, "create view app.unlogged as select 1")
-    await ask(pods.writer, SPEC, "create table starts_a_comparison (i int primary key)")
-    await pods.maker.until(lambda status: status.differing)
+
+    async def has_compared():  # DDL starts a comparison, which the capture of a page image may cancel
+        await ask(pods.writer, SPEC, "create table ddl (i int primary key)", "drop table ddl")
+        with suppress(TimeoutError):
+            return await pods.maker.until(lambda status: status.differing, 2 * AFTER_DDL_S)
+
+    await eventually(has_compared, pods.maker.log, seconds=DEADLINE_S)
     await pods.maker.kill()
     expected = await pods.read()
     await pods.resync_until_full()

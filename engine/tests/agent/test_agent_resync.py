@@ -11,6 +11,7 @@ import pytest
 from borealis_engine.contract import names
 from borealis_engine.contract.engines import POSTGRESQL
 from borealis_engine.contract.status import BacktrackStage, ResyncRequest, Role
+from borealis_engine.service.host.directories import list_kept
 from borealis_engine.storage.disk.blobs import FOLDER
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import DEADLINE_S, Agent, ask, read_clock
@@ -183,7 +184,8 @@ async def test_all_processes_may_be_killed_at_each_step_after_the_shutdown(pods,
     assert (await sum_large(pods.reader, SPEC))[0][0] == large[0][0]
     assert "resuming the resynchronization" in writer.log()
     assert "uploading all pages" not in writer.log()
-    await eventually(lambda: len(list(writer.directory.glob("data-2/*"))) == 2, "only one replica has folders")
+    await eventually(lambda: len(list(writer.directory.glob("data-2/*/"))) == 2, "only one replica has folders")
+    assert list_kept(writer.directory / "data-2") == []
 
 
 async def test_the_writer_gives_its_files_up_once_another_one_has_served(pods):
