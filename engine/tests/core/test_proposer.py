@@ -436,6 +436,20 @@ def test_a_persistent_leader_outlasts_its_lease_until_it_is_fenced() -> None:
     assert of(Fenced, [effect for index in range(3) for effect in harness.hear(index, refused)])
 
 
+@pytest.mark.parametrize(("frozen_s", "leases"), [(0.0, 0), (60.0, 1)])
+def test_only_a_leader_that_was_frozen_gets_one_more_lease_to_reach_a_quorum(frozen_s, leases) -> None:
+    harness = Harness()
+    harness.lead()
+    harness.writer.outlasts_freezes = True
+    lapsed = harness.writer.lease_until
+    assert not of(LeaseLost, harness.tick(frozen_s))
+    assert harness.writer.lease_until == lapsed
+    end = max(lapsed, harness.now + leases * LEASE)
+    while harness.now < end - 0.2:
+        assert not of(LeaseLost, harness.tick(0.1))
+    assert of(LeaseLost, harness.tick(0.3))
+
+
 def test_only_what_was_answered_holds_the_lease() -> None:
     harness = Harness()
     harness.lead()

@@ -178,6 +178,7 @@ async def test_the_writer_endpoint_is_linearizable_while_writers_are_killed_with
             assert await register.check_rounds(second) == 0
             with pytest.raises(FAILURES, match="no longer the writer"):
                 shop.ask("select 1")
+            assert "the status is out of date" in shop.borealis("status", shop.name)
 
             third = await replace_writer(shop, second, LocalCluster.kill_server)
             assert third.name == first.name, "the last reader was not spared"
@@ -256,5 +257,26 @@ def test_the_only_copy_outlasts_the_deletion_of_its_pod(shop, engine):
         shop.until(lambda: "keeps its files" in shop.borealis("local", "logs", writer), "replay has not stopped")
         shop.client().request("DELETE", f"/api/v1/namespaces/default/pods/{writer}")
         shop.until(lambda: writer not in shop.names("pods"), "the pod stays")
+    shop.until(lambda: shop.status()["epoch"] > before["epoch"] and shop.healthy(), "the cluster does not return")
+    assert shop.ask("select i from later") == shop.ask("select i from later", reader=True) == [1]
+
+
+@pytest.mark.parametrize("engine", ["postgresql", pytest.param("mysql", marks=pytest.mark.mysql)])
+def test_the_only_copy_outlasts_a_freeze_before_it_has_heard_of_the_failure(shop, engine):
+    before = shop.status()
+    [materializer] = [pids for pod, pids in list_processes(shop).items() if "-materializer-" in pod]
+    workload = MysqlWorkload() if engine == "mysql" else PostgresWorkload()
+    with stopped_operator(shop):
+        signal_all(signal.SIGSTOP, materializer)
+        workload.break_replay(shop)
+        shop.ask("create table later (i int primary key)")
+        shop.ask("insert into later values (1)")
+        writer = list_processes(shop)[before["writer"]]
+        signal_all(signal.SIGSTOP, writer)
+        signal_all(signal.SIGCONT, materializer)
+    try:
+        shop.until(lambda: "is unreachable, and may have the only" in str(shop.status()), "the writer is not missed")
+    finally:
+        signal_all(signal.SIGCONT, writer)
     shop.until(lambda: shop.status()["epoch"] > before["epoch"] and shop.healthy(), "the cluster does not return")
     assert shop.ask("select i from later") == shop.ask("select i from later", reader=True) == [1]

@@ -5,7 +5,8 @@ restart loses commits if the log does not replay.
 
 Invariant: a writer discards its directory by choice only after the materializer has replayed the commits that preceded
 the problem, and never once a replica has stopped or diverged. It does not wait if no materializer has ever reported.
-Nor does it step down for an expired lease while replay is known to have failed.
+Nor does it step down for an expired lease while replay is known to have failed, or directly after a freeze, in which it
+could not have heard of a failure.
 """
 
 import logging
@@ -82,6 +83,7 @@ class OnlyCopy:
         """
         self._writer = (leadership, members)
         self._may_persist = may_persist
+        leadership.outlasts_freezes = may_persist
 
     def note_resync_request(self) -> None:
         """Record that the replicas need this directory."""

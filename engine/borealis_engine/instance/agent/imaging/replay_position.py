@@ -19,12 +19,17 @@ async def publish_replay_position(attachment: Attachment, volume: Volume) -> Non
     known = Replayed()
     with closing(Connections(volume)) as connections:
         while True:
-            if attachment.is_stranded or attachment.following.progress.differing:  # a member forgets it in a restart
+            if _has_failed(attachment):  # a member forgets it in a restart
                 failure = replace(max(known, NOTHING), has_failed=True)
                 known = await exchange_replayed(connections, failure) or known
             elif (replayed := _find_position(attachment)) > known:
                 known = await exchange_replayed(connections, replayed) or known
             await sleep_or_rest(LOOK_S)
+
+
+def _has_failed(attachment: Attachment) -> bool:
+    """Return whether the writer must keep its files. One crash suffices, because the second may take long to come."""
+    return attachment.is_stranded or bool(attachment.crashes.reason or attachment.following.progress.differing)
 
 
 def _find_position(attachment: Attachment) -> Replayed:

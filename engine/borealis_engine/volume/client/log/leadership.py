@@ -79,6 +79,15 @@ class LeadershipState:
     def is_persistent(self, is_wanted: bool) -> None:
         self._core.is_persistent = is_wanted
 
+    @property
+    def outlasts_freezes(self) -> bool:
+        """Whether the leadership `is_persistent` for one lease after this process was frozen."""
+        return self._core.outlasts_freezes
+
+    @outlasts_freezes.setter
+    def outlasts_freezes(self, is_wanted: bool) -> None:
+        self._core.outlasts_freezes = is_wanted
+
 
 class Leadership(LeadershipState):
     """One attempt to be the writer, from the first pre-vote to the end of the leadership; it cannot be reused.

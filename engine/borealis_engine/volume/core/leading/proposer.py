@@ -71,6 +71,9 @@ class Proposer(ProposerState):
         # The lease may then resume, because a member acknowledges no epoch below its promise, and promises nothing to
         # others for a lease after each ack.
         self.is_persistent = False
+        # The same, but only for one lease after this process was frozen, in which it has had no chance of a renewal
+        self.outlasts_freezes = False
+        self._thawed_at = float("-inf")
         self._backtrack = backtrack
         self._salt = salt
         self._cipher = cipher or NoCipher()
@@ -273,6 +276,8 @@ class Proposer(ProposerState):
 
     def tick(self, now: float) -> None:
         """Run the timers that are due. Call this no later than `next_deadline()`."""
+        if self.outlasts_freezes and self._ticked < min(self.lease_until, now - self._lease / 2):
+            self._thawed_at = now
         self._ticked = now
         if self._over:
             return
@@ -281,7 +286,7 @@ class Proposer(ProposerState):
             if self._campaign.stage is CampaignStage.WON:
                 self._become_leader(now)
             return
-        self._leader.tick(now, outlasts_lease=self.is_persistent and self._established)
+        self._leader.tick(now, outlasts_lease=self._outlasts_lease)
         self._lateness.observe([self._peers[member.id] for member in self.config.members], now)
         self._conclude(self._leader, now)
 
@@ -301,7 +306,7 @@ class Proposer(ProposerState):
             return due
         if self._leader is None:
             return self._ticked + self._campaign_tick
-        if not (self.is_persistent and self._established):
+        if not self._outlasts_lease:
             due = min(due, self._leader.lease_until)
         soon = self._leader.announce_at
         return max(self._ticked, due if soon is None else min(due, soon))

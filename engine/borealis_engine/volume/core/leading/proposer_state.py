@@ -17,6 +17,10 @@ class ProposerState:
     """
 
     config: VolumeConfig
+    is_persistent: bool
+    _established: bool
+    _ticked: float
+    _thawed_at: float
     _campaign: Campaign
     _leader: Leader | None  # from the election on
     _peers: dict[MemberId, Peer]
@@ -97,6 +101,11 @@ class ProposerState:
         if self._leader is None or self._over or self._effects:
             return None
         return find_rest(self._leader, lease=self._lease)
+
+    @property
+    def _outlasts_lease(self) -> bool:
+        """Whether the leadership continues if its lease has expired at the last tick."""
+        return self._established and (self.is_persistent or self._ticked < self._thawed_at + self._lease)
 
     @property
     def _void(self) -> bool:
