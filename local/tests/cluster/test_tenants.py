@@ -62,5 +62,7 @@ def test_each_role_uses_its_own_secret(tenants):
     assert ask(tenants.borealis("role", "uri", "copy", "shop"), "select s from sales") == [("first",)]
     with pytest.raises(AssertionError, match="there is no database nowhere"):
         tenants.borealis("role", "create", "copy", "lost", "--read", "nowhere")
+    with pytest.raises(AssertionError, match="The rotation is not withdrawn"):
+        tenants.borealis("role", "rotate", "copy", "lost")
     assert "read on orders, read on billing" in tenants.borealis("role", "list", "tenants")
     assert "pg_trgm" in tenants.borealis("database", "list")
