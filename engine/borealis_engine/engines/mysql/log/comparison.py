@@ -28,8 +28,10 @@ from borealis_engine.volume.transport.tasks import start_task, stop_tasks
 log = logging.getLogger(__name__)
 FIRST_S: Final = 600.0  # seconds after a promotion until the first round, unless rounds are more frequent
 POLL_S: Final = 1.0
-AFTER_DDL_S: Final = 10.0  # seconds between two comparisons of the definitions, and at least REST times their duration
-REST: Final = 50
+AFTER_DDL_S: Final = 10.0  # seconds between two comparisons of the definitions, at least
+USUAL_REST_S: Final = 60.0  # and at most, unless that is less than LEAST_REST times their duration
+REST: Final = 50  # times their duration
+LEAST_REST: Final = 5
 HOLD_S: Final = 0.02  # the longest time in seconds that commits wait for the snapshot
 ATTEMPTS: Final = 50  # attempts to take a snapshot, which needs a moment when no commit is in progress
 REPEATS: Final = 3  # attempts to check a table within a round, if DDL interrupts them
@@ -63,9 +65,17 @@ async def compare_rounds(sessions: Sessions, gate: Gate, every_s: Callable[[], i
                 statements = gate.tail.statements
                 since = time.monotonic()
                 await _publish_part(sessions, gate, DEFINITIONS)
-                rests_until = time.monotonic() + max(AFTER_DDL_S, REST * (time.monotonic() - since))
+                rests_until = time.monotonic() + choose_rest(time.monotonic() - since)
         except (ServerDied, StatementFailed) as error:
             log.warning("could not compute table checksums for the replica comparison, skipping this round: %s", error)
+
+
+def choose_rest(duration_s: float) -> float:
+    """Return the seconds between a comparison of the definitions that took `duration_s` and the next one.
+
+    A moment of high load must not hide a divergence for minutes, and a large schema must not keep the writer busy.
+    """
+    return max(AFTER_DDL_S, min(REST * duration_s, USUAL_REST_S), LEAST_REST * duration_s)
 
 
 def _divide(sizes: Mapping[Table, int]) -> Iterator[list[Table]]:
