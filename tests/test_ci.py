@@ -2,6 +2,7 @@
 
 import argparse
 import json
+import shlex
 import subprocess
 import sys
 import time
@@ -13,9 +14,10 @@ from installcheck.mysql.verdicts import PARTS
 from tests.repository import tracked
 from tools.ci import jobs, pool, run
 from tools.ci.__main__ import KIND_START_S
+from tools.ci.cpu_clock import CpuClock
 from tools.ci.jobs import Job
 from tools.ci.journal import Journal, hash_tree
-from tools.ci.recording import Outcome, Verdict, is_late
+from tools.ci.recording import Outcome, Verdict, is_late, read_outcomes
 from tools.ci.shards import parse_shard, select_shard
 
 JOBS = [Job(file=f"{area}/test_{number}.py") for area in ("audit", "backup", "proxy") for number in range(10)]
@@ -145,6 +147,18 @@ def test_a_later_run_repeats_only_what_has_not_passed(play):
     assert [job.file for job in play(*bodies)[0].failed] == ["test_1.py"]
     done, tries = play(*bodies)
     assert (done.failed, tries) == ({}, [1, 2])
+
+
+@pytest.mark.slow
+def test_the_cpu_time_of_a_test_includes_a_process_that_has_lost_its_parent(play, tmp_path):
+    spin = "import time\nwhile time.process_time() < 0.3: pass"
+    play(f"os.popen({shlex.join([sys.executable, '-c', spin]) + ' &'!r}).read()")
+    ended = read_outcomes(tmp_path / "logs/test_0-py.jsonl")[-1]
+    if CpuClock().read() is None:
+        assert ended.cpu_seconds is None
+    else:
+        assert ended.cpu_seconds > 0.25
+    assert 0 < ended.setup_seconds < ended.seconds
 
 
 def test_a_job_that_would_end_too_late_is_left_out_and_named(play, capsys):

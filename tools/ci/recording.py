@@ -11,11 +11,15 @@ from collections.abc import Generator
 from dataclasses import asdict, dataclass
 from enum import IntEnum
 from pathlib import Path
-from typing import Final
+from typing import Final, cast
 
 import pytest
 
+from tools.ci.cpu_clock import CpuClock
+
 ENV_OUTCOMES: Final = "BOREALIS_OUTCOMES"
+CLOCK: Final = pytest.StashKey[CpuClock]()
+CPU_BEFORE: Final = pytest.StashKey[float | None]()
 ALLOWED_SKIPS: Final = {  # file and reason
     ("engine/tests/postgres/sql/test_sql_rights.py", "asks for ADMIN OPTION by itself"),  # only 15 needs the test
     ("engine/tests/agent/postgres/test_agent_slots.py", "only a superuser can subscribe"),  # on 15
@@ -39,7 +43,9 @@ class Outcome:
 
     test: str
     verdict: Verdict
-    seconds: float = 0.0
+    seconds: float = 0.0  # with set-up and teardown
+    setup_seconds: float = 0.0
+    cpu_seconds: float | None = None  # of all processes below pytest; None if the kernel does not count them
     core: bool = False
 
     @property
@@ -64,13 +70,23 @@ def is_late(error: BaseException) -> bool:
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    config.stash[CLOCK] = CpuClock()
     if path := os.environ.pop(ENV_OUTCOMES, ""):  # workers of xdist and nested runs must not write there
         config.pluginmanager.register(Recorder(Path(path)))
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_protocol(item: pytest.Item) -> None:
+    item.stash[CPU_BEFORE] = item.config.stash[CLOCK].read()
+
+
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport(call: pytest.CallInfo[None]) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+def pytest_runtest_makereport(
+    item: pytest.Item, call: pytest.CallInfo[None]
+) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     report = yield
+    if call.when == "teardown" and (now := item.config.stash[CLOCK].read()) is not None:
+        report.user_properties.append(("cpu_seconds", now - (item.stash[CPU_BEFORE] or 0)))
     if call.excinfo is not None and is_late(call.excinfo.value):
         report.user_properties.append(("late", True))
     return report
@@ -96,10 +112,14 @@ class Recorder:
         self._reports.setdefault(report.nodeid, []).append(report)
         if report.when not in ("setup", "call"):  # the teardown, or the crash of a worker
             reports = self._reports.pop(report.nodeid)
-            is_first = self._verdicts <= {Verdict.COLLECTED}  # its set-up is that of the whole run
-            seconds = sum(each.duration for each in reports if not (is_first and each.when == "setup"))
-            verdict = max(map(self._judge, reports))
-            self._write(Outcome(test=report.nodeid, verdict=verdict, seconds=seconds))
+            outcome = Outcome(
+                test=report.nodeid,
+                verdict=max(map(self._judge, reports)),
+                seconds=sum(each.duration for each in reports),
+                setup_seconds=sum(each.duration for each in reports if each.when == "setup"),
+                cpu_seconds=cast("float | None", dict(report.user_properties).get("cpu_seconds")),
+            )
+            self._write(outcome)
 
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
         if Verdict.FAILED in self._verdicts:

@@ -120,7 +120,10 @@ class Run:
             for job in jobs:
                 own = [each for each in ended if job.target or each.test in job.tests]
                 is_shared = job.on_kind or len(jobs) > 1
-                self._judge(job, own, sum(each.seconds for each in own) if is_shared else seconds, blameless)
+                own_seconds = sum(each.seconds for each in own)
+                if job.on_kind and own and own[0] is ended[0]:
+                    own_seconds -= own[0].setup_seconds  # the start of kind
+                self._judge(job, own, own_seconds if is_shared else seconds, blameless)
             if all(job.name in self.passed for job in jobs):
                 say(f"=== {title}: ok after {seconds:.0f} s\n" + text.rpartition("\n")[2])
             else:
