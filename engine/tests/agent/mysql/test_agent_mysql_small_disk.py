@@ -128,21 +128,14 @@ async def pods(shared_folder):
 
 async def test_a_load_of_small_commits_keeps_its_logs_small_also_while_replay_is_blocked(pods):
     insert = f"insert into large (n, s) select 0, {TEXT} from {pods.writer.dialect.series(1, ROWS)}"
-    sizes = []
-
-    async def load(commits):
+    peak = 0
+    async with pods.undisturbed(), await pods.reader.connect(SPEC) as blocker:
+        await blocker.execute("lock tables large read")  # the reader ends this session after some seconds
         async with await pods.writer.connect(SPEC) as client:
-            for _ in range(commits):
+            for _ in range(COMMITS):
                 await client.execute(insert)
-                sizes.extend(map(measure_logs, (pods.writer, pods.reader, pods.backup.maker)))
-
-    async with await pods.reader.connect(SPEC) as blocker:
-        await blocker.execute("lock tables large read")  # after some seconds, the reader may end all its sessions
-        await load(COMMITS // 3)
-        await pods.follows()
-    async with pods.undisturbed():
-        await load(COMMITS - COMMITS // 3)
-    assert max(sizes) <= DISK // 4
+                peak = max(peak, *map(measure_logs, (pods.writer, pods.reader, pods.backup.maker)))
+    assert peak <= DISK // 4
     assert (await pods.require_equal())[0][:2] == (COMMITS * ROWS, 0)
     assert (await pods.writer.status()).cache.permanent > 0
 
