@@ -44,6 +44,7 @@ from borealis_engine.engines.mysql.sql.activity import count_sessions
 from borealis_engine.engines.mysql.sql.checksums import require_intact
 from borealis_engine.engines.mysql.sql.passwords import has_password
 from borealis_engine.engines.mysql.sql.session import Sessions
+from borealis_engine.engines.mysql.sql.tls import reload_certificate
 from borealis_engine.engines.mysql.sql.variables import Variables
 from borealis_engine.engines.mysql.statistics.source import MysqlStatistics
 from borealis_engine.instance.images.cache.eviction import FindEvictable
@@ -289,11 +290,8 @@ class MysqlServer:
         def where() -> tuple[Lsn, Lsn] | None:
             return None if promotion.begun else (feed.applier.marks.applied, feed.records.durable)
 
-        async def reload() -> None:
-            await self.sessions.rows("set global ssl_cert = %s, ssl_key = %s", (CERTIFICATE, KEY))
-            await self.sessions.rows("alter instance reload tls")
-
-        return tell_backlog(members, self._setup.place.name, where), self._certificate.follow_secret(reload)
+        renewals = self._certificate.follow_secret(lambda: reload_certificate(self.sessions))
+        return tell_backlog(members, self._setup.place.name, where), renewals
 
     def quiesced(self) -> AbstractAsyncContextManager[StillPoint | None]:
         """Freeze mysqld between two transactions, right after a checkpoint."""
