@@ -129,6 +129,17 @@ def stock_servers(binaries: MysqlBinaries) -> Iterator[tuple[str, str]]:
 
 
 @contextmanager
+def stock_source(binaries: MysqlBinaries) -> Iterator[str]:
+    """Yield the URI of an administrator of a new server."""
+    with place() as folder:
+        mysqld = [binaries.path("mysqld"), *COMMON]
+        subprocess.run([*mysqld, "--initialize-insecure", f"--datadir={folder}/admin"], check=True, capture_output=True)
+        with serving(mysqld, folder / "admin", SOURCE_ACCOUNT) as source:
+            await_answers(folder, source)
+            yield source
+
+
+@contextmanager
 def generating_keys(target: str) -> Iterator[None]:
     """Let the target add a primary key to each new table without one, as a cluster does by default."""
     tuner = target.replace("master", "tuner", 1).rpartition("/")[0]

@@ -5,6 +5,7 @@ import os
 import pytest
 
 FULL = os.environ.get("DEPTH") == "full"  # a test that repeats itself runs more rounds
+SAMPLE = int(os.environ.get("SAMPLE") or 0)  # shifts the sample of each table; the gate passes the number of commits
 
 
 @pytest.hookimpl(tryfirst=True)  # before -m selects
@@ -12,7 +13,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     sampled: dict[str, list[pytest.Item]] = {}
     for item in items:
         markers = {marker.name for marker in item.iter_markers()}
-        if "mysql" in markers or ("cluster" in markers and "smoke" not in markers):
+        if markers & {"mysql", "tour", "nightly"} or ("cluster" in markers and "smoke" not in markers):
             item.add_marker("long")
         elif "sampled" in markers and "long" not in markers:
             sampled.setdefault(item.nodeid.partition("[")[0], []).append(item)
@@ -22,7 +23,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 def _keep_sample(cases: list[pytest.Item], count: int = 1) -> None:
-    kept = {number * len(cases) // count for number in range(count)}
+    kept = {(SAMPLE + number * len(cases) // count) % len(cases) for number in range(count)}
     for index, case in enumerate(cases):
         if index not in kept:
             case.add_marker("long")

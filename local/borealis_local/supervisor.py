@@ -67,7 +67,13 @@ DEFAULT_OUTAGE_S = 10.0
 OPERATOR_LOG = "operator.log"
 OPERATOR_SETTINGS = ("BOREALIS_ENGINE_IMAGES", "BOREALIS_INSTANCE_CLASSES")  # passed on if this process has them
 # Passed on to every pod, for tests and benchmarks
-POD_SETTINGS = ("BOREALIS_COMPARE_IMAGES", "BOREALIS_HASTY_IMAGES", "LD_PRELOAD")
+POD_SETTINGS = (
+    "BOREALIS_COMPARE_IMAGES",
+    "BOREALIS_HASTY_IMAGES",
+    "LD_PRELOAD",
+    "COVERAGE_PROCESS_START",
+    "COVERAGE_FILE",
+)
 
 
 def lock(state: State) -> int:

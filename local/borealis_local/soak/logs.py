@@ -18,7 +18,7 @@ def read_lines(state: Path, pod: str = "*") -> Iterator[Mapping[str, str]]:
     for log in sorted((state / "logs").glob(f"default_{pod}/*.log")):
         for line in log.read_text(errors="replace").splitlines():
             with suppress(ValueError):
-                yield json.loads(line)
+                yield {"message": "", **json.loads(line)}  # the result of a job has no message
 
 
 def find_alarms(state: Path) -> set[str]:

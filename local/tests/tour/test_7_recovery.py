@@ -1,0 +1,91 @@
+"""The end of the tour: a major upgrade, a second region, and a restore from the object store alone."""
+
+import secrets
+import time
+from dataclasses import replace
+
+import pytest
+from borealis_local.soak.startup import ENCRYPTED, KEY
+
+from ..cluster.upgrading import check_integrity, read_version, refuse
+from ..cluster.upgrading_mysql import read_series
+from .servers import NEXT_MYSQL, has_next_mysql
+from .tour import apply_secret, format_time
+
+pytestmark = pytest.mark.tour
+
+
+def test_major_upgrade(tour, shop):
+    if tour.is_mysql and not has_next_mysql():
+        pytest.skip(f"the pinned MySQL {NEXT_MYSQL} is not installed: run tools/prepare mysql-9.7, or renew the pin")
+    read = read_series if tour.is_mysql else read_version
+    old = read(shop)
+    new = "9.7" if tour.is_mysql else "18"
+    if not tour.is_mysql:
+        shop.patch({"audit": None})  # conda-forge has no pgaudit for the new version
+        tour.settle()
+    table = tour.create_table(1)
+    requested = time.time()
+
+    shop.borealis("upgrade", "shop", "--to", new)
+    tour.check()
+    assert (read(shop), read(shop, reader=True)) == (new, new)
+    shop.ask(f"insert into {table} values (2)")
+    if not tour.is_mysql:
+        check_integrity(shop)
+
+    shop.borealis("upgrade", "shop", "--undo")
+    tour.discarded.append((requested, time.time()))
+    assert (read(shop), shop.ask(f"select id from {table}")) == (old, [1])
+
+
+def test_a_second_region(tour):
+    eu = tour.shop
+    us = replace(eu, state=eu.scratch / "us")
+    tour.stack.callback(us.borealis, "local", "down", "--purge")
+    us.borealis("local", "up", "--empty")
+    apply_secret(us, KEY, key=secrets.token_bytes(32))
+    secondary = (
+        f"--kms-key-id={ENCRYPTED['kmsKeyId']}",
+        "--readers=0",
+        "--set=audit=null",
+        "--set=serverLogExport=null",
+    )
+    eu.borealis("global", "add", "shop", f"--to-state={us.state}", "--region=eu", "--to-region=us", *secondary)
+    tour.await_replay(us)
+    assert "eu" in us.borealis("global", "status", "shop")
+
+    eu.borealis("global", "switchover", "shop", "--to=us", f"--to-state={us.state}")
+    tour.follow(us)
+    replicated = time.time()
+    tour.audit(us.uri(), until=replicated)
+    tour.await_replay(eu)
+    assert not eu.status().get("writer")
+
+    us.borealis("local", "down")
+    tour.discarded.append((replicated, time.time()))  # replication is asynchronous
+    assert "--allow-data-loss" in refuse(eu, "global", "failover", "shop")
+    eu.borealis("global", "failover", "shop", "--allow-data-loss")
+    tour.follow(eu)
+    eu.borealis("global", "remove", "shop", "--region=us")
+    assert not eu.spec().get("global", {}).get("peers")
+
+
+def test_restore_after_deletion(tour, shop):
+    tour.await_backup()
+    table = tour.create_table(1)
+    point = time.time()
+    shop.ask(f"insert into {table} values (2)")
+    shop.patch({"deletionProtection": True})
+    assert "deletionProtection" in refuse(shop, "delete", "shop", "--yes", "--with-snapshots")
+    shop.patch({"deletionProtection": False})
+    shop.borealis("delete", "shop", "--yes", "--with-snapshots")
+    tour.discarded.append((point, time.time()))
+    shop.until(lambda: not shop.names("pvc"), "a disk remains")
+
+    assert "shop" in shop.borealis("backup", "ls", f"--url={tour.store}")
+    source = (f"--url={tour.store}", "--require-encrypted", "--to", format_time(point))
+    shop.borealis("backup", "restore", "shop", "shop", "--database=app", *source)
+    assert shop.ask(f"select id from {table}") == [1]
+    shop.patch({"readers": 1})
+    tour.follow(shop)
