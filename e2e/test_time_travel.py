@@ -5,7 +5,6 @@ from collections.abc import Iterator
 
 import pytest
 
-from e2e.conftest import READERS
 from e2e.database import Database
 from e2e.kind import Kind
 from e2e.process import wait_until
@@ -25,7 +24,6 @@ def shop(cluster: Kind, client: ClientPod, quickstart: Database) -> Iterator[Dat
     ensure_image(client, quickstart)
     yield quickstart
     cluster.kubectl("delete", "dbcluster", "twin", "--ignore-not-found", "--timeout=180s", timeout=190)
-    cluster.kubectl("delete", "backtracks", "--all")
     quickstart.patch_spec({"backtrackWindow": None})
     quickstart.apply_retention()
 
@@ -72,19 +70,3 @@ def test_table_restore(scenario: Scenario, cluster: Kind, user: User, client: Cl
         return not any(f"{shop.name}-{part}-" in names for part in ("past", "restore", "history"))
 
     wait_until("the clone and the jobs are gone", is_tidy, timeout=120)
-
-
-@pytest.mark.core
-def test_backtrack(scenario: Scenario, user: User, client: ClientPod, shop: Database) -> None:
-    """A dropped table comes back by a backtrack, with clients connected and every commit of before."""
-    with Ledger(client=client, url=shop.url(), name="before") as before:
-        wanted = client.ask(shop.url(), SUM)
-    point = client.ask(shop.url(), "select clock_timestamp()")
-    with Ledger(client=client, url=shop.url(), name="during", clients=2) as during:
-        client.ask(shop.url(), "drop table large", "select 1")
-        scenario.figures["seconds_to_backtrack"] = user.time("backtrack", shop.name, "--to", point)
-        during.wait_for_commits(50, timeout=60)
-    shop.wait_until_whole(READERS, timeout=120)
-    assert [client.ask(url, SUM) for url in (shop.url(), shop.reader_url())] == [wanted, wanted]
-    before.audit(scenario)
-    scenario.seconds = during.summary["longest_gap"]

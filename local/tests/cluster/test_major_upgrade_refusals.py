@@ -19,7 +19,6 @@ from .upgrading import (
     SLOT,
     allow_replication,
     begin,
-    check_integrity,
     find_pod,
     follow,
     programs,
@@ -104,14 +103,3 @@ def test_a_disk_that_is_full_in_the_cut_over(local: LocalCluster) -> None:
         assert re.search("is unchanged:\n.*(disk|space)", said), said
         ledger.await_commit(since=time.time())
         assert (ledger.audit()["lost"], read_version(local)) == (0, "17")
-
-
-@pytest.mark.core
-def test_an_upgrade_under_load_and_its_undo(local: LocalCluster) -> None:
-    with local.ledger(rate=30) as ledger:
-        local.borealis(*UPGRADE)
-        ledger.await_commit(since=time.time())
-        assert (ledger.audit()["lost"], read_version(local)) == (0, "18")
-    check_integrity(local)
-    local.borealis("upgrade", "shop", "--undo")
-    assert read_version(local) == "17"

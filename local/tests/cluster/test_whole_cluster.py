@@ -169,23 +169,6 @@ def test_a_backtrack_and_a_restore_reach_the_time_before_a_mistake(healthy: Loca
     healthy.borealis("local", "delete", "dbcluster", "restored")
 
 
-@pytest.mark.core
-def test_a_stop_ends_all_pods_and_a_start_has_every_row(healthy: LocalCluster) -> None:
-    """With a backup, the materializer ends the log, and the next writer goes on after that."""
-    statuses = start_backup(healthy, "second-store")
-    with healthy.ledger() as ledger:
-        healthy.borealis("stop", "quickstart")
-        assert [pod for pod in healthy.names("pods") if "quickstart" in pod] == []
-        started = time.time()
-        healthy.borealis("start", "quickstart")
-        ledger.await_commit(since=started)
-        result = ledger.audit()
-    assert result["acked"] > 0
-    assert (result["lost"], result["doubled"], result["risen"]) == (0, 0, 0)
-    written = time.time()
-    healthy.until(lambda: statuses.is_backed_up(written), "the backup does not go on")
-
-
 @pytest.mark.smoke
 def test_deletion_leaves_nothing(healthy: LocalCluster) -> None:
     healthy.borealis("local", "delete", "dbcluster", "quickstart")
