@@ -16,7 +16,7 @@ unexport PYTHONDONTWRITEBYTECODE
 export PATH := $(PATH):$(CURDIR)/.programs/kubernetes/bin:$(CURDIR)/.programs/helm/bin
 
 .DEFAULT_GOAL := help
-.PHONY: help setup runtime packages base-image check units static test test-long test-files test-arm64 test-all test-programs server postgresql mysql programs guests suite background installcheck sim mutants growth demo soak bench images server-images release release-images release-image-names version kind kind-down site conda-image postgis-image mysql-image s3-image image-names docs screenshot manifest e2e clean
+.PHONY: help setup runtime packages base-image check units static test test-long test-files test-arm64 tour tour-programs test-tables gate test-changed test-all test-nightly coverage test-programs server postgresql mysql programs guests suite background installcheck sim mutants growth demo soak bench images server-images release release-images release-image-names version kind kind-down site conda-image postgis-image mysql-image s3-image image-names docs screenshot manifest e2e clean
 
 help:  ## this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## */\t/' | expand -t 14
@@ -62,8 +62,10 @@ test: packages  ## check, 140 simulated schedules, real PostgreSQL, a whole clus
 	$(MAKE) --no-print-directory --jobs 2 suite background MARKS="not long" BACKGROUND="static sim SEEDS=100"
 
 test-long: guests  ## all other tests but those on kind, and 560 more schedules; needs micromamba (DEPTH=full repeats more)
-	$(SHIPPED) $(MAKE) --no-print-directory --jobs 2 suite background MARKS=long \
+	$(SHIPPED) $(MAKE) --no-print-directory --jobs 2 suite background MARKS="long and not tour" \
 		BACKGROUND="sim FIRST_SEED=100 SEEDS=$(if $(filter full,$(DEPTH)),1900,400)"
+	$(MAKE) --no-print-directory tour ENGINE=postgresql
+	$(MAKE) --no-print-directory tour ENGINE=mysql
 
 test-files: setup postgresql  ## the tests in FILES=..., on the PostgreSQL of the long suites (PG_MAJOR=16; MARKS=core)
 	$(SHIPPED) $(BIN)/pytest $(FILES) -m "$(MARKS)" -rfEs --durations 5
@@ -71,9 +73,44 @@ test-files: setup postgresql  ## the tests in FILES=..., on the PostgreSQL of th
 test-arm64: setup  ## the tests of the native libraries for arm64, under qemu-user
 	tools/test-arm64
 
-test-all: guests  ## every test of every suite; continues an unfinished run (RESTART=1; ONLY=pattern; SHARD=2/4; ANY_TREE=1; RECORD=1 writes the seconds for CI)
-	$(BIN)/python -m tools.ci $(if $(RESTART),--restart) $(if $(ONLY),--only '$(ONLY)') $(if $(RECORD),--record) \
-		$(if $(SHARD),--shard $(SHARD)) $(if $(ANY_TREE),--any-tree)
+tour: setup tour-programs  ## one encrypted cluster passes through every feature under load (ENGINE=mysql; STOP=backtrack runs one stop)
+	$(BIN)/pytest local/tests/tour -m "$(if $(findstring mysql,$(ENGINE)),,not )mysql" -k "$(STOP)" -vv -rfEs --durations 10
+
+tour-programs:
+	tools/prepare prometheus
+ifeq ($(findstring mysql,$(ENGINE)),)
+	tools/prepare postgresql-17
+	tools/prepare postgresql-18
+	tools/prepare pgbouncer
+else
+	tools/prepare mysql
+	tools/prepare mysql-9.7 || echo "going on without MySQL's major upgrade" >&2
+endif
+
+test-tables: setup
+	$(BIN)/pytest operator/tests -n $(WORKERS) --dist worksteal -m "sampled and long" -rfEs --durations 5
+
+RUN_JOBS = $(BIN)/python -m tools.ci $@ $(if $(RESTART),--restart) $(if $(ONLY),--only '$(ONLY)') $(if $(RECORD),--record) \
+	$(if $(SHARD),--shard $(SHARD)) $(if $(ANY_TREE),--any-tree)
+
+gate: guests  ## every feature once: `make test`, both tours, the core tests, and kind (ONLY=pattern)
+	$(RUN_JOBS)
+
+test-changed: guests  ## the other tests that recent commits can reach (MINUTES=20; CI_BASE=commit)
+	$(RUN_JOBS) $(if $(MINUTES),--minutes=$(MINUTES))
+
+test-all: guests  ## all of the project's own tests; continues an unfinished run (RESTART=1; ONLY=pattern; SHARD=2/8; ANY_TREE=1; RECORD=1 writes the seconds for CI)
+	$(RUN_JOBS)
+
+test-nightly: guests  ## outside suites, soaks and the other major versions; with the variables of test-all
+	$(RUN_JOBS)
+
+coverage: export COVERAGE_FILE := $(CURDIR)/.stamps/coverage/data
+coverage: setup  ## the share of each package's lines that the gate executes outside kind, in all processes (ONLY=pattern)
+	$(BIN)/coverage erase
+	-COVERAGE_PROCESS_START="$(CURDIR)/pyproject.toml" BOREALIS_DEADLINE_SCALE=3 $(MAKE) --no-print-directory gate ONLY='$(or $(ONLY),^(?!e2e))'
+	$(BIN)/coverage combine --quiet
+	@for package in engine local manage operator; do echo "$$package: $$($(BIN)/coverage report --include="$$package/*" --format=total) %"; done
 
 test-programs:
 	tools/prepare postgres

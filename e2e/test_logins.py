@@ -57,7 +57,6 @@ def test_service_accounts(scenario: Scenario, user: User, quickstart: Database, 
     assert quickstart.pod_uids() == before
 
 
-@pytest.mark.core
 def test_declared_roles(scenario: Scenario, cluster: Kind, published: Images, quickstart: Database) -> None:
     """A pod uses the Secret of its DatabaseRole, and cannot enter another tenant's database."""
     _, *declared = yaml.safe_load_all((ROOT / "examples" / "tenants.yaml").read_text())

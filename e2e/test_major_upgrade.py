@@ -16,6 +16,8 @@ from e2e.report import Scenario
 from e2e.user import User
 from e2e.workload import ClientPod, Ledger
 
+pytestmark = pytest.mark.nightly
+
 EARLIER = "16"
 TARGET = "18"
 NOTE = "select current_setting('server_version_num')::int / 10000 || ' ' || note from notes"

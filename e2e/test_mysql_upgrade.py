@@ -15,6 +15,8 @@ from e2e.report import Scenario
 from e2e.user import User
 from e2e.workload import ClientPod, Ledger
 
+pytestmark = pytest.mark.nightly
+
 SMALL = ("--dev", "--storage", "2Gi", "--database", "app")
 # On 9.7, MD5() needs a component that the image must have
 NOTE = "select concat(substring_index(version(), '.', 2), ':', note) from notes where digest = md5(note)"

@@ -43,7 +43,6 @@ def granted(pod: dict[str, Any]) -> dict[str, str]:
     return pod["status"]["containerStatuses"][0]["resources"]["requests"]
 
 
-@pytest.mark.core
 def test_pause_and_resume(preview: Database, client: ClientPod, scenario: Scenario) -> None:
     """A paused cluster gives its requests back, and the first connection resumes it, also without storage pods."""
     url = preview.url()

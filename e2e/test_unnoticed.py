@@ -104,6 +104,7 @@ def test_image(
     release.install(published)
 
 
+@pytest.mark.core
 def test_drain(
     scenario: Scenario, cluster: Kind, user: User, client: ClientPod, proxied: Database, release: Release
 ) -> None:
@@ -125,7 +126,6 @@ def test_drain(
     _change_unnoticed(scenario, client, proxied, drain)
 
 
-@pytest.mark.core
 def test_no_operator(scenario: Scenario, cluster: Kind, client: ClientPod, proxied: Database, release: Release) -> None:
     """The writer killed while no operator runs, by the multi-host URI and by the proxy."""
     _kill_unattended(scenario, cluster, client, proxied, release.stopped())

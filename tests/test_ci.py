@@ -11,45 +11,44 @@ import pytest
 from borealis_engine.testing.waiting import DeadlinePassed
 
 from installcheck.mysql.verdicts import PARTS
-from tests.repository import tracked
+from tests.repository import ROOT, load_yaml, tracked
 from tools.ci import jobs, pool, run
-from tools.ci.__main__ import KIND_START_S
+from tools.ci.__main__ import KIND_START_S, SUITES, _run_changed
 from tools.ci.cpu_clock import CpuClock
 from tools.ci.jobs import Job
 from tools.ci.journal import Journal, hash_tree
-from tools.ci.recording import Outcome, Verdict, is_late, read_outcomes
+from tools.ci.recording import Outcome, Tier, Verdict, is_late, read_outcomes
 from tools.ci.shards import parse_shard, select_shard
 
 JOBS = [Job(file=f"{area}/test_{number}.py") for area in ("audit", "backup", "proxy") for number in range(10)]
 SIX_JOBS_S = 6 * JOBS[0].cost
-SET_UP_S = 120  # of a fresh clone
-SLOW_TEST_S = 7 * 60  # of `make test` on the slow cores of docs/develop/tests.md
 PREAMBLE = "import os, pathlib, pytest\ntries = pathlib.Path(__file__ + '.tries')\n"
 TEST = "def test_it():\n    first = not tries.exists()\n    tries.write_text('1' if first else '2')\n    {}\n"
 LATE_ONCE = "if first: raise TimeoutError('the evidence')"
 
 
 def choose(changed, commits=0):
-    return pool.fill(pool.order_pool(JOBS, changed=changed, commits=commits, seconds=SIX_JOBS_S), SIX_JOBS_S)
+    return pool.fill(pool.list_reachable(JOBS, changed=changed, commits=commits), SIX_JOBS_S)
 
 
-def test_changed_tests_come_first_then_their_area_and_then_the_rotation():
+def test_changed_tests_come_first_and_then_their_area():
     chosen = choose(["engine/borealis_engine/engines/postgres/proxy/route.py", "proxy/test_7.py"])
-    assert chosen == [JOBS[27], *JOBS[20:23], *JOBS[:2]]
+    assert chosen == [JOBS[27], *JOBS[20:25]]
 
 
 @pytest.mark.parametrize("interval", [1, 10, 50])
-def test_the_rotation_reaches_every_job_although_one_area_always_changes(interval):
-    runs = [choose(["proxy.py"], number * interval) for number in range(pool.COMMITS_PER_ROTATION)]
-    assert {job for chosen in runs for job in chosen} == set(JOBS)
+def test_the_rotation_reaches_every_job_of_the_changed_areas(interval):
+    runs = [choose(["proxy.py", "backup.py"], number * interval) for number in range(pool.COMMITS_PER_ROTATION)]
+    assert {job for chosen in runs for job in chosen} == set(JOBS[10:])
 
 
 def test_each_test_is_in_one_job():
-    tests = {"a.py::one": True, "a.py::two": False, "a.py::three": False}
-    found = jobs.list_jobs(Outcome(test=test, verdict=Verdict.COLLECTED, core=core) for test, core in tests.items())
+    tests = {"a.py::one": Tier.CORE, "a.py::two": Tier.POOL, "a.py::three": Tier.POOL, "a.py::four": Tier.NIGHTLY}
+    found = jobs.list_jobs(Outcome(test=test, verdict=Verdict.COLLECTED, tier=tier) for test, tier in tests.items())
     assert {job.name: job.tests for job in found if job.file} == {
         "a.py (core)": ("a.py::one",),
         "a.py": ("a.py::two", "a.py::three"),
+        "a.py (nightly)": ("a.py::four",),
     }
     parts = [job.target.rpartition("=")[2] for job in found if job.target.startswith("installcheck ENGINE=mysql")]
     assert ",".join(parts) == ",".join(PARTS)
@@ -62,8 +61,8 @@ def test_jobs_that_run_alone_do_not_interrupt_the_pairs_and_short_jobs_fill_the_
 
 
 def test_the_recorded_seconds_are_of_jobs_that_exist():
-    known = {*map(str, tracked()), *(job.name for job in jobs.list_jobs([]))}
-    assert {name.removesuffix(" (core)") for name in json.loads(jobs.SECONDS.read_text())} <= known
+    known = {*map(str, tracked()), jobs.OPERATOR_TABLES.name, *(job.name for job in jobs.list_jobs([]))}
+    assert {name.partition(" (")[0] for name in json.loads(jobs.SECONDS.read_text())} <= known
 
 
 def during(earlier, error):
@@ -166,11 +165,31 @@ def test_a_job_that_would_end_too_late_is_left_out_and_named(play, capsys):
     assert "  test_0.py\n" in capsys.readouterr().out
 
 
-def test_the_core_leaves_eight_of_fifty_minutes_on_slow_cores():
-    recorded = [name.removesuffix(" (core)") for name in json.loads(jobs.SECONDS.read_text()) if "(core)" in name]
-    core = [*(Job(target=target) for target in jobs.CORE_TARGETS), *(Job(file=file, core=True) for file in recorded)]
-    pace = max(1, SLOW_TEST_S / Job(target="test").seconds)
-    assert pace * (SET_UP_S + KIND_START_S + sum(job.cost for job in core)) <= (50 - 8) * 60
+def list_recorded(suite):
+    recorded = json.loads(jobs.SECONDS.read_text())
+    files = [Job(file=str(path), tier=tier) for path in tracked() for tier in Tier]
+    return [job for job in (*jobs.list_jobs([]), *files) if job.name in recorded and job.tier in SUITES[suite]]
+
+
+def test_the_recorded_gate_fits_into_fifty_minutes():
+    assert KIND_START_S + sum(job.cost for job in list_recorded("gate")) <= 50 * 60
+
+
+@pytest.mark.parametrize("suite", ["test-all", "test-nightly"])
+def test_the_scheduled_workflow_has_every_shard_and_each_takes_less_than_an_hour(suite):
+    job = load_yaml((ROOT / ".github/workflows/nightly.yaml").read_text())[0]["jobs"][suite]
+    total = job["with"]["shards"]
+    assert job["strategy"]["matrix"]["shard"] == list(range(1, total + 1))
+    assert KIND_START_S + sum(each.cost for each in list_recorded(suite)) / total < 3600
+
+
+@pytest.mark.parametrize(("changed", "names"), [("operator/proxy.py", ["make test-tables"]), ("engine/proxy.py", [])])
+def test_the_tables_of_a_changed_operator_run_although_no_time_is_left(tmp_path, monkeypatch, changed, names):
+    monkeypatch.setattr("tools.ci.__main__._list_changes", lambda: [changed])
+    monkeypatch.setattr(run, "render_command", lambda _: ["true"])
+    done = run.Run(Journal(tmp_path, "a tree"))
+    _run_changed(done, JOBS, end=time.monotonic(), pace=1)
+    assert list(done.passed) == names
 
 
 @pytest.mark.slow

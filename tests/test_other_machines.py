@@ -102,11 +102,6 @@ def test_the_container_of_the_workflows_has_what_tests_would_skip_without(run, t
     assert server["args"] == ["--cert-dir=/tmp", "--kubelet-insecure-tls"]
 
 
-def test_the_nightly_matrix_has_every_shard():
-    job = load_yaml((ROOT / ".github/workflows/nightly.yaml").read_text())[0]["jobs"]["test-all"]
-    assert job["strategy"]["matrix"]["shard"] == list(range(1, job["with"]["shards"] + 1))
-
-
 @pytest.mark.long
 def test_helm_4_renders_the_same_objects(monkeypatch):
     switches = ("console", "monitoring.alerts", "monitoring.dashboard", "monitoring.podMonitors")

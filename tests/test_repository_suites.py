@@ -23,7 +23,7 @@ def commands(target, *variables):
 
 def test_test_and_test_long_divide_all_tests_between_them():
     selections = [re.findall(r'bin/pytest .*-m "([^"]*)"', commands(target)) for target in ("test", "test-long")]
-    assert selections == [["not long"], ["long"]]
+    assert selections == [["not long"], ["long and not tour", "not mysql", "mysql"]]  # the last two are the tours
 
 
 @pytest.mark.parametrize("target", ["test-long", "test-files", "soak"])
@@ -45,7 +45,9 @@ def test_only_long_tests_need_micromamba(target, needs):
 
 
 @pytest.mark.slow
-def test_the_cases_outside_a_sample_are_long(tmp_path):
+@pytest.mark.parametrize(("sample", "outside"), [("", "024"), ("7", "013")])
+def test_the_cases_outside_a_sample_are_long(tmp_path, monkeypatch, sample, outside):
+    monkeypatch.setenv("SAMPLE", sample)
     (tmp_path / "test_it.py").write_text(
         "import pytest\n@pytest.mark.sampled(2)\n"
         "@pytest.mark.parametrize('n', [pytest.param(0, marks=pytest.mark.mysql), 1, 2, 3, 4])\n"
@@ -53,7 +55,7 @@ def test_the_cases_outside_a_sample_are_long(tmp_path):
     )
     options = ["--disable-plugin-autoload", "-p", "tests.suites", "--collect-only", "-q", "-m", "long", tmp_path]
     listed = subprocess.check_output([sys.executable, "-m", "pytest", *options], cwd=ROOT, text=True)
-    assert re.findall(r"test_it\[(\d)", listed) == ["0", "2", "4"]
+    assert re.findall(r"test_it\[(\d)", listed) == list(outside)
 
 
 def test_the_linter_sees_all_code():

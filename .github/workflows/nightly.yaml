@@ -13,9 +13,19 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        shard: [1, 2, 3, 4, 5, 6]  # GitHub ends a job after six hours
+        shard: [1, 2, 3, 4, 5, 6, 7, 8]  # each takes less than an hour
     uses: ./.github/workflows/tests.yaml
     with:
       suite: all  # `make test-all`
       shard: ${{ matrix.shard }}
-      shards: 6
+      shards: 8
+  test-nightly:
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: [1, 2, 3, 4, 5]
+    uses: ./.github/workflows/tests.yaml
+    with:
+      suite: nightly  # `make test-nightly`
+      shard: ${{ matrix.shard }}
+      shards: 5

@@ -12,7 +12,7 @@ jobs:
   tests:
     uses: ./.github/workflows/tests.yaml
     with:
-      suite: core
+      suite: gate
 
   build:
     needs: tests

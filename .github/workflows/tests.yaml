@@ -7,11 +7,11 @@ on:
   workflow_call:
     inputs:
       suite:
-        description: The argument of .ci/run, core or all
+        description: The argument of .ci/run, which is gate, all or nightly
         type: string
         required: true
       shard:
-        description: Which part of the suite `all` to run, from 1 on
+        description: Which part of the suite to run, from 1 on
         type: number
         default: 1
       shards:
@@ -23,13 +23,13 @@ permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}-${{ inputs.shard || 1 }}
+  group: ${{ github.workflow }}-${{ github.ref }}-${{ inputs.suite }}-${{ inputs.shard || 1 }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
   tests:
     runs-on: ubuntu-24.04
-    timeout-minutes: ${{ inputs.suite == 'all' && 360 || 90 }}
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@v6
         with:
@@ -42,17 +42,18 @@ jobs:
           cache: false
       - run: .github/in-debian .ci/run "$SUITE"
         env:
-          SUITE: ${{ inputs.suite || 'core' }}
+          SUITE: ${{ inputs.suite }}
           SHARD: ${{ inputs.shard || 1 }}/${{ inputs.shards || 1 }}
       - if: failure()
         run: sudo chown -R "$USER" .
       - if: failure()
         uses: actions/upload-artifact@v6
         with:
-          name: logs-${{ inputs.shard || 1 }}
+          name: logs-${{ inputs.suite || 'gate' }}-${{ inputs.shard || 1 }}
           path: |
-            .stamps/ci
-            .stamps/test-all*
+            .stamps/gate
+            .stamps/tour
+            .stamps/test-*
             e2e/out
             !e2e/out/kubeconfig*
           include-hidden-files: true

@@ -1,6 +1,6 @@
-"""Runs the tests for CI and for `make test-all` (docs/develop/tests.md).
+"""Runs the tests of `make gate`, `test-changed`, `test-all` and `test-nightly` (docs/develop/gate.md).
 
-__main__ > run > pool | shards > jobs > journal | recording
+__main__ > run > pool | shards > jobs > journal | recording > cpu_clock
 """
 
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Divides all tests into jobs: a target of make, the core tests of a file, or the other tests of a file."""
+"""Divides all tests into jobs: a target of make, or the tests of a file that have the same tier."""
 
 import json
 from collections.abc import Iterable, Mapping, Sequence
@@ -7,7 +7,7 @@ from functools import cache
 from typing import Final
 
 from tools.ci import ROOT
-from tools.ci.recording import Outcome
+from tools.ci.recording import Outcome, Tier
 
 SECONDS: Final = ROOT / "tools/ci/seconds.json"
 UNMEASURED_S: Final = 60
@@ -24,10 +24,14 @@ BY_SERIES: Final = (  # they depend on MySQL's internals
 )
 DRIVERS: Final = "clients,go,go-generated-keys"  # short parts of MySQL's installcheck, which share a cluster
 MYSQL_PARTS: Final = (DRIVERS, "sqlalchemy", "django", "sqlalchemy-more", "django-more")
-CORE_TARGETS: Final = ("test", "soak MINUTES=1")
+CORE_TARGETS: Final = ("test", "tour ENGINE=mysql", "tour ENGINE=postgresql")
 POOL_TARGETS: Final = (
     "sim FIRST_SEED=100 SEEDS=400",
     "test-arm64",
+    f"test-files FILES={WHOLE_CLUSTER} MARKS=smoke",  # the file's own job runs its other tests on this major
+)
+NIGHTLY_TARGETS: Final = (
+    "soak MINUTES=1",
     "soak MINUTES=1 TRAVEL=1",
     "soak MINUTES=1 SMALL_DISKS=1",
     "soak MINUTES=1 OPERATIONS=1",
@@ -39,7 +43,6 @@ POOL_TARGETS: Final = (
     "installcheck UPGRADE=1",
     *(f"installcheck ENGINE=mysql PARTS={part}" for part in MYSQL_PARTS),
     *(f"test-files FILES={WHOLE_CLUSTER} PG_MAJOR={major}" for major in (15, 16, 18, 19)),
-    f"test-files FILES={WHOLE_CLUSTER} MARKS=smoke",  # the file's own job runs its other tests on this major
     *(f"test-files FILES={file} PG_MAJOR={major}" for file in (SLOTS, UNLOGGED) for major in (15, 16, 18, 19)),
     "test-files FILES=engine/tests/search/test_wal_search.py PG_MAJOR=19",
     "test-files FILES=engine/tests/postgres/preload PG_MAJOR=19",
@@ -49,6 +52,8 @@ POOL_TARGETS: Final = (
     "soak MINUTES=1 ENGINE=mysql MYSQL_SERIES=9.7",
     *(f"test-files FILES={file} MYSQL_SERIES=9.7" for file in BY_SERIES),
 )
+TARGETS: Final = {Tier.CORE: CORE_TARGETS, Tier.POOL: POOL_TARGETS, Tier.NIGHTLY: NIGHTLY_TARGETS}
+MARKS: Final = {Tier.CORE: "long and core", Tier.POOL: "long and not core and not nightly", Tier.NIGHTLY: "nightly"}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -57,14 +62,14 @@ class Job:
 
     target: str = ""  # arguments of make
     file: str = ""
-    core: bool = False
+    tier: Tier = Tier.POOL
     tests: tuple[str, ...] = ()  # of the file
 
     @property
     def name(self) -> str:
         if self.target:
             return f"make {self.target}"
-        return f"{self.file} (core)" if self.core else self.file
+        return self.file if self.tier is Tier.POOL else f"{self.file} ({self.tier})"
 
     @property
     def on_kind(self) -> bool:
@@ -73,7 +78,7 @@ class Job:
     @property
     def alone(self) -> bool:
         """Whether it needs the whole machine. Of the others, two run at a time."""
-        return self.on_kind or (bool(self.target) and not self.target.startswith("test-files"))
+        return self.on_kind or (bool(self.target) and not self.target.startswith(("test-files", "tour")))
 
     @property
     def seconds(self) -> float:
@@ -86,13 +91,16 @@ class Job:
         return self.seconds if self.alone else self.seconds / 2
 
 
+OPERATOR_TABLES: Final = Job(target="test-tables")  # the jobs of the operator's files have the same tests
+
+
 def list_jobs(collected: Iterable[Outcome]) -> list[Job]:
     """Return the jobs of all targets, and of the tests that `make test` leaves out."""
-    files: dict[tuple[str, bool], list[str]] = {}
+    files: dict[tuple[str, Tier], list[str]] = {}
     for outcome in collected:
-        files.setdefault((outcome.file, outcome.core), []).append(outcome.test)
-    targets = [Job(target=target, core=target in CORE_TARGETS) for target in (*CORE_TARGETS, *POOL_TARGETS)]
-    return targets + [Job(file=file, core=core, tests=tuple(tests)) for (file, core), tests in files.items()]
+        files.setdefault((outcome.file, outcome.tier), []).append(outcome.test)
+    targets = [Job(target=target, tier=tier) for tier in Tier for target in TARGETS[tier]]
+    return targets + [Job(file=file, tier=tier, tests=tuple(tests)) for (file, tier), tests in files.items()]
 
 
 def order_for_two_cores(jobs: Iterable[Job]) -> list[Job]:
@@ -101,13 +109,13 @@ def order_for_two_cores(jobs: Iterable[Job]) -> list[Job]:
 
 
 def batch_short_jobs(jobs: Iterable[Job]) -> list[list[Job]]:
-    """Return the jobs by command. Short files outside the core share one, which saves imports and session fixtures."""
+    """Return the jobs by command. Short files of one tier share one, which saves imports and session fixtures."""
     batches: list[list[Job]] = []
     shared: list[Job] = []
     for job in jobs:
-        if job.target or job.core or job.seconds >= SHORT_S:
+        if job.target or job.seconds >= SHORT_S:
             batches.append([job])
-        elif shared and sum(each.seconds for each in shared) + job.seconds <= BATCH_S:
+        elif shared and shared[0].tier is job.tier and sum(each.seconds for each in (*shared, job)) <= BATCH_S:
             shared.append(job)
         else:
             shared = [job]
@@ -125,13 +133,13 @@ def render_command(jobs: Sequence[Job]) -> list[str]:
     if first.target:
         return [*make, *first.target.split()]
     files = " ".join(job.file for job in jobs)
-    return [*make, "test-files", f"FILES={files}", f"MARKS=long and {'' if first.core else 'not '}core"]
+    return [*make, "test-files", f"FILES={files}", f"MARKS={MARKS[first.tier]}"]
 
 
 def record_seconds(jobs: Iterable[Job], measured: Mapping[str, float]) -> None:
     """Rewrite `SECONDS` with new measurements, and without the jobs that no longer exist."""
     known = {**_read_seconds(), **measured}
-    table = {job.name: max(1, round(known[job.name])) for job in jobs if job.name in known}
+    table = {job.name: max(1, round(known[job.name])) for job in (*jobs, OPERATOR_TABLES) if job.name in known}
     SECONDS.write_text(json.dumps(table, indent=0, sort_keys=True) + "\n")
 
 

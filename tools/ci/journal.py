@@ -10,7 +10,7 @@ from typing import Final
 
 from tools.ci import ROOT
 
-FULL_RUN: Final = ROOT / ".stamps/test-all"
+STAMPS: Final = ROOT / ".stamps"  # it has a folder for each suite
 RESULTS: Final = ("tools/ci/seconds.json", "e2e/reports")  # that a run itself may rewrite
 
 

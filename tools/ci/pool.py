@@ -1,4 +1,4 @@
-"""Orders the jobs outside the core: first those of the areas that changed, then the others in rotation.
+"""Finds the jobs of the pool that a change can reach. More are found than fit into a run, so they rotate.
 
 CI keeps no state between runs, so the number of commits says how far the rotation has come.
 """
@@ -10,7 +10,6 @@ from typing import Final
 from tools.ci.jobs import Job
 
 COMMITS_PER_ROTATION: Final = 97  # a prime, so that runs at any regular interval of commits reach every job
-CHANGED_SHARE: Final = 2 / 3  # of the time; the rest is the rotation's, however much has changed
 AREAS: Final = (  # each pattern matches the paths of an area's source and the names of its jobs
     "audit",
     "backup|snapshot|restor",
@@ -43,15 +42,13 @@ AREAS: Final = (  # each pattern matches the paths of an area's source and the n
 )
 
 
-def order_pool(jobs: Sequence[Job], *, changed: Sequence[str], commits: int, seconds: float) -> list[Job]:
-    """Return all jobs in the order in which a run with this much time for them considers them."""
-    turn = len(jobs) * (commits % COMMITS_PER_ROTATION) // COMMITS_PER_ROTATION
-    rotated = [*jobs[turn:], *jobs[:turn]]
+def list_reachable(jobs: Sequence[Job], *, changed: Sequence[str], commits: int) -> list[Job]:
+    """Return the jobs of changed test files, and then those of the areas that have changed."""
     areas = [re.compile(area, re.IGNORECASE) for area in AREAS]
     touched = [area for area in areas if any(map(area.search, changed))]
-    related = [job for job in rotated if job.file in changed or any(area.search(job.name) for area in touched)]
-    first = fill(sorted(related, key=lambda job: job.file not in changed), seconds * CHANGED_SHARE)
-    return first + [job for job in rotated if job not in first]
+    related = [job for job in jobs if job.file in changed or any(area.search(job.name) for area in touched)]
+    turn = len(related) * (commits % COMMITS_PER_ROTATION) // COMMITS_PER_ROTATION
+    return sorted([*related[turn:], *related[:turn]], key=lambda job: job.file not in changed)
 
 
 def fill(jobs: Iterable[Job], seconds: float) -> list[Job]:

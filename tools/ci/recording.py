@@ -9,7 +9,7 @@ import os
 import subprocess
 from collections.abc import Generator
 from dataclasses import asdict, dataclass
-from enum import IntEnum
+from enum import IntEnum, StrEnum
 from pathlib import Path
 from typing import Final, cast
 
@@ -25,7 +25,16 @@ ALLOWED_SKIPS: Final = {  # file and reason
     ("engine/tests/agent/postgres/test_agent_slots.py", "only a superuser can subscribe"),  # on 15
     ("engine/tests/storage/test_node_lender.py", "without the library"),  # the same test also runs with it
     ("local/tests/node/test_local_disks.py", "forbids user namespaces"),
+    ("local/tests/tour/test_7_recovery.py", "the pinned MySQL"),  # Debian's suite unstable has moved on
 }
+
+
+class Tier(StrEnum):
+    """When a long test or a scenario on kind runs. CORE and NIGHTLY are the names of markers."""
+
+    CORE = "core"  # in `make gate` and `make test-all`
+    POOL = "pool"  # in `make test-all`, and after the gate if a change can reach it
+    NIGHTLY = "nightly"  # in `make test-nightly`
 
 
 class Verdict(IntEnum):
@@ -46,7 +55,7 @@ class Outcome:
     seconds: float = 0.0  # with set-up and teardown
     setup_seconds: float = 0.0
     cpu_seconds: float | None = None  # of all processes below pytest; None if the kernel does not count them
-    core: bool = False
+    tier: Tier = Tier.POOL
 
     @property
     def file(self) -> str:
@@ -56,7 +65,7 @@ class Outcome:
 def read_outcomes(path: Path) -> list[Outcome]:
     """Return the lines of a file; none if pytest has not written it."""
     rows = map(json.loads, path.read_text().splitlines() if path.exists() else ())
-    return [Outcome(**row | {"verdict": Verdict(row["verdict"])}) for row in rows]
+    return [Outcome(**row | {"verdict": Verdict(row["verdict"]), "tier": Tier(row["tier"])}) for row in rows]
 
 
 def is_late(error: BaseException) -> bool:
@@ -106,7 +115,8 @@ class Recorder:
 
     def pytest_collection_finish(self, session: pytest.Session) -> None:
         for item in session.items:
-            self._write(Outcome(test=item.nodeid, verdict=Verdict.COLLECTED, core=any(item.iter_markers("core"))))
+            tier = next(filter(item.get_closest_marker, Tier), Tier.POOL)
+            self._write(Outcome(test=item.nodeid, verdict=Verdict.COLLECTED, tier=tier))
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         self._reports.setdefault(report.nodeid, []).append(report)

@@ -59,11 +59,6 @@ class Run:
             sys.exit(f"{log.read_text()}\npytest cannot collect the tests")
         return outcomes
 
-    def estimate_pace(self, jobs: Sequence[Job]) -> float:
-        """Return how many times their recorded seconds these jobs have taken here; at least 1."""
-        done = [job for job in jobs if job.name in self.passed]
-        return max(1.0, sum(self.passed[job.name] for job in done) / (sum(job.seconds for job in done) or 1))
-
     def execute_all(self, jobs: Sequence[Job], *, end: float = math.inf, pace: float = 1.0) -> None:
         """Run the scenarios on kind together, and then each other job that is expected to finish before `end`."""
         due = [job for job in jobs if job.name not in self.passed]
@@ -125,7 +120,8 @@ class Run:
                     own_seconds -= own[0].setup_seconds  # the start of kind
                 self._judge(job, own, own_seconds if is_shared else seconds, blameless)
             if all(job.name in self.passed for job in jobs):
-                say(f"=== {title}: ok after {seconds:.0f} s\n" + text.rpartition("\n")[2])
+                summary = [*re.findall("(?m)^SKIPPED .*", text), text.rpartition("\n")[2]]
+                say("\n".join([f"=== {title}: ok after {seconds:.0f} s", *summary]))
             else:
                 say(f"{text}\n=== {title}: NOT OK after {seconds:.0f} s, see {log}")
 

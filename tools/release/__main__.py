@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from tools.ci.journal import FULL_RUN, Journal, hash_tree
+from tools.ci.journal import STAMPS, Journal, hash_tree
 from tools.release import ROOT, ReleaseFailed, chart, images, package, run, sbom
 from tools.release.version import require_one_version
 
@@ -35,8 +35,9 @@ def main() -> None:
     except ReleaseFailed as failure:
         sys.exit(f"release: {failure}")
     _say(f"{folder} has {len(list(folder.iterdir()))} files. docs/develop/release.md says how to publish them")
-    if not Journal(FULL_RUN, hash_tree()).is_complete:
-        _say("warning: `make test-all` has not passed here on these sources; run it before you publish")
+    for suite in ("test-all", "test-nightly"):
+        if not Journal(STAMPS / suite, hash_tree()).is_complete:
+            _say(f"warning: `make {suite}` has not passed here on these sources; run it before you publish")
 
 
 def build_release(parent: Path, registry: str, platforms: Sequence[str], majors: Sequence[str]) -> Path:

@@ -53,6 +53,7 @@ async def await_limit(writer, limit):
     await eventually(is_set, writer.log, seconds=DEADLINE_S, every=0.3)
 
 
+@pytest.mark.core
 async def test_the_sessions_that_write_much_are_throttled_while_the_materializer_advances(folder, dialect, monkeypatch):
     def insert(kilobytes):
         return f"insert into bulk select repeat('x', 1000) from {dialect.series(1, kilobytes)}"

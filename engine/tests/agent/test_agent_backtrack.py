@@ -78,7 +78,6 @@ async def follows(reader: Agent, writer: Agent) -> None:
     await reader.until(lambda status: status.ready and status.replay_lsn >= end)
 
 
-@pytest.mark.core
 async def test_every_time_keeps_its_content_across_backtracks(pods: list[Agent], dialect: Dialect) -> None:
     writer, reader, _ = pods
     await ask(writer, SPEC, "create database other", *dialect.prepare("p", "insert into t values (9)"))

@@ -91,7 +91,6 @@ async def caught_up(agent: Agent, epoch: int, lsn: int) -> None:
 
 
 @pytest.mark.smoke
-@pytest.mark.core
 async def test_creation_failover_under_load_and_the_old_writer_s_return(agents: list[Agent]) -> None:
     writer = await create(agents)
     load = Load()

@@ -121,7 +121,7 @@ async def pods(folder, engine, monkeypatch, request):
                 sys.stdout.write(made.writer.log()[-SHOWN_CHARACTERS:])
 
 
-@pytest.mark.parametrize("pods", [pytest.param(1, marks=pytest.mark.core), 6], indirect=True)
+@pytest.mark.parametrize("pods", [1, 6], indirect=True)
 async def test_a_resynchronization_that_does_not_fit_completes_on_a_larger_volume(pods):
     await pods.strand()
     await pods.spill(60 if len(pods.numbers) == 1 else 120)  # each of six nodes gets half of the image

@@ -180,7 +180,6 @@ async def test_no_column_of_mysql_can_refer_to_a_wider_key(writer, dialect):
         await ask(writer, SPEC, "set foreign_key_checks = 0", wide, narrow)
 
 
-@pytest.mark.core
 async def test_the_head_of_a_chain_of_waits_is_blamed(writer, configure):
     await configure(thresholds=Thresholds(lock_wait_s=1))
     async with AsyncExitStack() as stack:
@@ -262,7 +261,6 @@ IMPATIENT = {  # the blocker's statement, and the waiter's setting and statement
 }
 
 
-@pytest.mark.core
 async def test_a_blocker_is_blamed_although_its_waiters_time_out(writer, configure, engine):
     await configure(thresholds=Thresholds(lock_wait_s=4))
     for holding, setting, statement in IMPATIENT[engine]:

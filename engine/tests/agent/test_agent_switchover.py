@@ -178,7 +178,6 @@ async def test_a_long_transaction_is_cut_and_no_commit_of_a_busy_session_is_in_d
     assert set(await ask(old, SPEC, "select i from busy")) == acked
 
 
-@pytest.mark.core
 async def test_a_prepared_writer_has_saved_its_counters_and_spares_no_session(agents, dialect, engine):
     async def prepare():
         assert await old.post(PREPARE) == 200
@@ -261,7 +260,6 @@ async def test_the_relay_ends_with_the_next_writer(agents):
     assert old.log().count("the last after") == completed
 
 
-@pytest.mark.core
 async def test_three_small_updates_with_switchovers_between_them_lead_to_an_analyze(agents, engine):
     writer, _ = await find_roles(agents)
     await create_analyzed(writer, engine, "thrice")

@@ -11,7 +11,7 @@ from borealis_local.local_cluster import LocalCluster
 
 from .upgrading import allow_replication, check_integrity, consuming, read_version, run_cluster
 
-pytestmark = [pytest.mark.cluster, pytest.mark.slow, pytest.mark.long]
+pytestmark = [pytest.mark.cluster, pytest.mark.slow, pytest.mark.nightly]
 # Only a multixact tells that the first version of each row was updated. No scan may prune them before the upgrade
 MULTIXACTS = """
     create table locked (id int primary key, n int) with (autovacuum_enabled = off, fillfactor = 30);

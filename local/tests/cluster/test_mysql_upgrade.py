@@ -24,7 +24,7 @@ from .upgrading_mysql import (
     run_application,
 )
 
-pytestmark = [pytest.mark.cluster, pytest.mark.mysql, pytest.mark.slow, pytest.mark.long]
+pytestmark = [pytest.mark.cluster, pytest.mark.mysql, pytest.mark.slow, pytest.mark.nightly]
 NOTES = {"8.4": ["before"], "9.7": ["before", "later"]}
 MOMENTS: dict[str, str] = {}  # a time at which each series served
 GTIDS: dict[str, str] = {}  # that were executed then

@@ -19,7 +19,7 @@ from .upgrading_mysql import (
     run_application,
 )
 
-pytestmark = [pytest.mark.cluster, pytest.mark.mysql, pytest.mark.slow, pytest.mark.long]
+pytestmark = [pytest.mark.cluster, pytest.mark.mysql, pytest.mark.slow, pytest.mark.nightly]
 ROWS = "select count(*) from borealis_ledger"
 
 

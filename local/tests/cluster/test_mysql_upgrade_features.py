@@ -13,7 +13,7 @@ from .test_rebuilt_backups import rotate_key
 from .test_serverless import await_pause
 from .upgrading_mysql import UNDO, UPGRADE, check_application, read_series, run_application, with_both_series
 
-pytestmark = [pytest.mark.cluster, pytest.mark.mysql, pytest.mark.slow, pytest.mark.long]
+pytestmark = [pytest.mark.cluster, pytest.mark.mysql, pytest.mark.slow, pytest.mark.nightly]
 INSERT = f"insert into large (s) select repeat(random_bytes(20), 300) from {MysqlDialect().series(1, 1000)}"  # 8 MiB
 SUM = "select concat(count(*), ' ', sum(crc32(s))) from large"
 NOTES = "select concat(left(version(), 1), note) from notes order by 1"

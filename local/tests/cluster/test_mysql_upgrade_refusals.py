@@ -14,7 +14,7 @@ from tests.stock_mysql import ask, connect
 from .upgrading import begin, follow, refuse
 from .upgrading_mysql import EXECUTED, UPGRADE, list_gtids, read_series, render_consumer, run_application
 
-pytestmark = [pytest.mark.cluster, pytest.mark.mysql, pytest.mark.slow, pytest.mark.long]
+pytestmark = [pytest.mark.cluster, pytest.mark.mysql, pytest.mark.slow, pytest.mark.nightly]
 BLOCKERS = """
     create user legacy identified with mysql_native_password by 'secret';
     create table by_column (id int primary key, body text, digest char(32) as (md5(body)) stored);

@@ -48,7 +48,6 @@ def own_pods(cluster: LocalCluster) -> list[str]:
     return [name for name in cluster.names("Pod") if name.startswith(f"{cluster.name}-")]
 
 
-@pytest.mark.core
 def test_the_first_connections_resume_it_and_the_server_sees_their_address(shop: LocalCluster):
     assert ("one copy" in shop.borealis("status", "shop"), len(shop.names("PersistentVolumeClaim"))) == (True, 1)
     shop.ask("delete from orders where id > 10")

@@ -35,7 +35,6 @@ def await_roles(local):
     local.until(lambda: local.healthy(1) and local.settled() and is_ready(), "the roles are not ready")
 
 
-@pytest.mark.core
 def test_each_role_uses_its_own_secret(tenants):
     await_roles(tenants)
     shop, analyst = (tenants.borealis("role", "uri", "tenants", name) for name in ("shop", "analyst"))

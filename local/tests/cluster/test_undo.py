@@ -145,8 +145,8 @@ def shop(engine, borealis):
     return Shop(engine, borealis)
 
 
-def on_both_engines(*marks_of_postgres):
-    engines = [pytest.param("postgresql", marks=marks_of_postgres), pytest.param("mysql", marks=pytest.mark.mysql)]
+def on_both_engines():
+    engines = ["postgresql", pytest.param("mysql", marks=pytest.mark.mysql)]
     return pytest.mark.parametrize("engine", engines, indirect=True)
 
 
@@ -181,7 +181,7 @@ def make_mistakes(shop):
     return repair
 
 
-@on_both_engines(pytest.mark.core)
+@on_both_engines()
 def test_four_mistakes_are_repaired_after_a_failover(shop):
     with shop.under_load():
         repair = make_mistakes(shop)

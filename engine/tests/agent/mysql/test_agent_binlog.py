@@ -71,7 +71,6 @@ def list_stubs(agent):
     return [file for file in agent.directory.glob(f"data-{agent.number}/*/binlog.0*") if file.stat().st_mode & 0o1000]
 
 
-@pytest.mark.core
 async def test_a_new_reader_and_the_next_writer_offer_what_earlier_writers_logged(pods, mysql_binaries):
     writer, reader, maker = pods
     [(known,)] = await ask(writer, SPEC, EXECUTED)

@@ -80,7 +80,6 @@ async def pass_image(writer, maker):
         await maker.make_image(writer, SPEC)
 
 
-@pytest.mark.core
 async def test_a_slot_survives_a_kill_without_readers_and_a_failover_far_behind_its_consumer(pods):
     writer, reader, maker = pods
     await maker.start(HASTY)
