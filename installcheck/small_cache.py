@@ -47,8 +47,20 @@ def _add_ballast(volume: Path, pages: int) -> None:
     disk = DiskSpace.of(volume)
     assert disk.size <= SMALLEST_DISK, f"{volume} is no disk of its own"
     left = SpaceLimits.of(disk).reserve + max(0, disk.size // LOG_SHARE - pages)
+    _write_ballast(volume, disk.free - left)
+
+
+def divide_cache(volume: Path, divisor: int) -> None:
+    """Divide the space that pages can use on a disk by `divisor`. The reserve and the share of the log stay."""
+    disk = DiskSpace.of(volume)
+    assert disk.size <= SMALLEST_DISK, f"{volume} is no disk of its own"
+    cache = disk.size - SpaceLimits.of(disk).reserve - disk.size // LOG_SHARE
+    _write_ballast(volume, cache - cache // divisor)
+
+
+def _write_ballast(volume: Path, size: int) -> None:
     with (volume / BALLAST).open("xb") as ballast:
-        os.posix_fallocate(ballast.fileno(), 0, disk.free - left)
+        os.posix_fallocate(ballast.fileno(), 0, size)
 
 
 @contextmanager

@@ -1,6 +1,9 @@
 """Tables, statements and sorts that are larger than the disks of the instances: they are slower, and nothing fails.
 
 The cluster is encrypted, and autovacuum runs. It has one storage node; the soak has six.
+
+The first tests have the smallest disk and the default parameters. The others write a multiple of the disk, and are
+scaled down: a ballast file divides the cache by SCALE, and the buffers and the tables shrink in proportion.
 """
 
 import hashlib
@@ -12,6 +15,7 @@ import psycopg
 import pytest
 from borealis_engine.contract.names import SMALLEST_DISK
 from borealis_engine.engines.postgres.testing import place
+from borealis_engine.instance.sql_engine.setup import DEFAULT_BUFFERS
 from borealis_local.local_cluster import LocalCluster
 from borealis_local.node.disks import choose_file_system
 from borealis_local.sessions import ask
@@ -21,35 +25,69 @@ from borealis_local.statuses import StatusReader
 from borealis_manage.operations.clusters import cluster_path, render_object
 from borealis_manage.operations.sql.endpoints import is_usable
 
+from installcheck.small_cache import BALLAST, divide_cache
+
 pytestmark = [pytest.mark.cluster, pytest.mark.slow, pytest.mark.long]
 
 SPEC = {
     "readers": 1,
     "databaseName": "app",
-    "parameters": {"hot_standby_feedback": "on"},  # else vacuum cancels the reader's long queries, whatever its disk
     "instance": {"scratch": {"size": f"{SMALLEST_DISK >> 20}Mi"}},
     "storage": {"profile": "development", "size": "20Gi"},
 }
+SCALE = 4  # at most this, so that the table `large` exceeds all space beside the ballast, including the reserve
+SCALED_SPEC = {
+    **SPEC,
+    "parameters": {
+        "shared_buffers": f"{DEFAULT_BUFFERS // SCALE >> 20}MB",
+        "hot_standby_feedback": "on",  # else vacuum cancels the reader's long queries, whatever its disk
+    },
+}
 ROWS_OF_A_DISK = SMALLEST_DISK // 8192 * 7  # a page has seven rows
-LARGE = 2 * ROWS_OF_A_DISK
+LARGE = 2 * ROWS_OF_A_DISK // SCALE
 COMMIT_ROWS = 3584  # 4 MiB
 COLUMNS = "(id int not null, version int not null, filler text not null)"
 FILLER = "repeat(md5(id::text), 32)"
 PATIENCE_S = 600
+scaled = pytest.mark.parametrize("local", [True], ids=["scaled"], indirect=True)
 
 
 @pytest.fixture(scope="module")
-def local(binaries) -> Iterator[LocalCluster]:
+def local(binaries, request: pytest.FixtureRequest) -> Iterator[LocalCluster]:
+    is_scaled = getattr(request, "param", False)
     if choose_file_system(SMALLEST_DISK) is None:
         pytest.skip("local mode cannot enforce the size of a disk here")
     with place(on_disk=True) as scratch:
         running = LocalCluster(state=scratch / "state", scratch=scratch)
         try:
-            start_cluster(running, SPEC, encrypted=True)
+            start_cluster(running, SCALED_SPEC if is_scaled else SPEC, encrypted=True)
+            if is_scaled:
+                scale_caches(running, running.name, pods=3)
             running.ask("create table bystander (id int generated always as identity primary key)")
             yield running
         finally:
             running.borealis("local", "down", "--purge")
+
+
+def scale_caches(local: LocalCluster, cluster: str, *, pods: int) -> None:
+    """Put ballast on the disks of a cluster's instances and materializer, each as soon as its agent answers."""
+    local.until(lambda: f"{cluster}-tls-instance" in local.names("secrets"), "the cluster has no certificates")
+    statuses = StatusReader.of(local.client(), cluster)
+    done = set[str]()
+
+    def scale_new_pods() -> bool:
+        for pod in {each.name for each in (*statuses.instances(), *statuses.materializers())} - done:
+            divide_cache(local.data_volume(pod), SCALE)
+            done.add(pod)
+        return len(done) == pods
+
+    local.until(scale_new_pods, "an agent does not answer", seconds=PATIENCE_S)
+
+
+def has_ballast(local: LocalCluster) -> bool:
+    """Return whether all instances have their ballast, which a new pod would lack."""
+    instances = StatusReader.of(local.client(), local.name).instances()
+    return all((local.data_volume(each.name) / BALLAST).exists() for each in instances)
 
 
 class Bystander(threading.Thread):
@@ -127,16 +165,19 @@ def assert_rows_on_both(local, table, rows, version=0):
     assert_rows(local.uri(reader=True), table, rows, version)
 
 
-def assert_rows_after_failover_and_restore(local, table, rows, version=0):
+def assert_rows_after_failover_and_restore(local, table, rows, version=0, *, is_scaled=False):
     epoch = local.status()["epoch"]
     local.kill_server(local.status()["writer"])
     local.until(lambda: local.status()["epoch"] > epoch and local.healthy(1), "no writer follows", seconds=PATIENCE_S)
     assert_rows_on_both(local, table, rows, version)
+    assert has_ballast(local) == is_scaled
 
     path = cluster_path("default", "restored")
-    spec = {**SPEC, **ENCRYPTED, "readers": 0, "source": {"cluster": local.name}}
+    spec = {**(SCALED_SPEC if is_scaled else SPEC), **ENCRYPTED, "readers": 0, "source": {"cluster": local.name}}
     local.client().apply(render_object("DBCluster", "restored", spec), "default")
     try:
+        if is_scaled:
+            scale_caches(local, "restored", pods=2)
         local.until(lambda: is_usable(local.client(), local.client().find(path)), "no restore", seconds=PATIENCE_S)
         assert_rows(local.uri("restored"), table, rows, version)
     finally:
@@ -189,9 +230,12 @@ def copy_large(local):
         assert session.execute("fetch older").fetchall() == [(0,)]
 
 
+@scaled
 def test_copy_count_update_sort_and_index_of_twice_the_disk(local):
     with undisturbed(local):
         copy_large(local)
+        ballast = (local.data_volume(local.status()["writer"]) / BALLAST).stat().st_size
+        assert local.ask("select pg_relation_size('large')")[0] > SMALLEST_DISK - ballast
         assert local.ask("select count(*) from large") == [LARGE]  # it sets the hint bits of every page
         assert_rows_on_both(local, "large", LARGE)
         local.ask("update large set version = 1")
@@ -204,14 +248,16 @@ def test_copy_count_update_sort_and_index_of_twice_the_disk(local):
         local.ask("create index on large (id)")
         assert local.ask("select count(*) from large where id between 1000 and 1999") == [1000]
         assert_rows_on_both(local, "large", LARGE, 1)
-    assert_rows_after_failover_and_restore(local, "large", LARGE, 1)
+    assert_rows_after_failover_and_restore(local, "large", LARGE, 1, is_scaled=True)
     local.ask("drop table large")
 
 
+@scaled
 def test_at_the_spill_limit_the_statement_alone_fails(local):
     local.until(lambda: local.healthy(1), "the cluster is not whole")
-    local.patch({"storage": {"spillLimit": "1Gi"}})
-    local.until(lambda: read_caches(local)["writer"].spill_limit == 1 << 30, "the limit does not reach the writer")
+    limit = 2 * SMALLEST_DISK // SCALE
+    local.patch({"storage": {"spillLimit": f"{limit >> 20}Mi"}})
+    local.until(lambda: read_caches(local)["writer"].spill_limit == limit, "the limit does not reach the writer")
     noise = "(select string_agg(gen_random_uuid()::text, '') from generate_series(0, 27 + id % 1))"
     runaway = f"select count(*) from (select id, {noise} from generate_series(1, 20000000) id order by 2) s"
     with undisturbed(local):
@@ -223,12 +269,13 @@ def test_at_the_spill_limit_the_statement_alone_fails(local):
     local.patch({"storage": {"spillLimit": None}})
 
 
+@scaled
 def test_ten_times_the_disk_in_small_commits(local):
-    rows = 10 * ROWS_OF_A_DISK
+    rows = 10 * ROWS_OF_A_DISK // SCALE
     with undisturbed(local), psycopg.connect(local.uri(), autocommit=True) as session:
         session.execute(f"create table grown {COLUMNS}; alter table grown add primary key (id)")
         for first in range(1, rows + 1, COMMIT_ROWS):
             session.execute(insert("grown", first, first + COMMIT_ROWS - 1))
-        assert local.ask("select pg_relation_size('grown')")[0] >= 10 * SMALLEST_DISK
+        assert local.ask("select pg_relation_size('grown')")[0] >= 10 * SMALLEST_DISK // SCALE
         assert_rows_on_both(local, "grown", rows)
-    assert_rows_after_failover_and_restore(local, "grown", rows)
+    assert_rows_after_failover_and_restore(local, "grown", rows, is_scaled=True)
