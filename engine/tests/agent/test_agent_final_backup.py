@@ -10,9 +10,12 @@ from pathlib import Path
 import pytest
 from borealis_engine.contract import names
 from borealis_engine.contract.status import Role
+from borealis_engine.contract.volume import Lsn, Pin
 from borealis_engine.testing import StorageNodes
-from borealis_engine.testing.agents import Agent, ask, read_clock
+from borealis_engine.testing.agents import DEADLINE_S, Agent, ask, read_clock
+from borealis_engine.testing.clones import revise
 from borealis_engine.testing.forked import ENV_CONSTANTS
+from borealis_engine.testing.waiting import eventually
 
 from .sources import SPEC, Backup, lose_all, restore_rows
 
@@ -104,7 +107,7 @@ async def test_every_commit_arrives_whatever_dies_on_the_way(cluster: Cluster) -
 
 
 @pytest.mark.parametrize("encrypted", [True])
-async def test_a_backtrack_that_the_store_has_not_seen_arrives(cluster: Cluster) -> None:
+async def test_backtracks_that_the_store_has_not_seen_arrive_with_the_branch_between_them(cluster: Cluster) -> None:
     writer = cluster.writer
     await writer.start()
     await writer.lead(SPEC)
@@ -114,13 +117,21 @@ async def test_a_backtrack_that_the_store_has_not_seen_arrives(cluster: Cluster)
     await ask(writer, SPEC, "insert into t values (2)")
     await cluster.shows(lambda backup: backup.latest)
     await cluster.maker.kill()
-    await writer.backtrack("back", one)
+    await revise(cluster.nodes, writer, pins=(Pin(name="window", lsn=Lsn(0)),))
+    await writer.backtrack("first", one)
+    await ask(writer, SPEC, "insert into t values (4)")
+    between = await read_clock(writer, SPEC)
+    await writer.backtrack("second", one)
     await ask(writer, SPEC, "insert into t values (3)")
     await writer.kill()
     await cluster.start_maker()
     await cluster.finish()
     await cluster.shows(lambda backup: backup.final)
+    await eventually(
+        lambda: len(list(cluster.store.glob("shop/*/images/*"))) >= 3, cluster.maker.log, seconds=DEADLINE_S
+    )
     assert await cluster.restore() == [1, 3]
+    assert await restore_rows(cluster.place, cluster.folder / "between", between, key_of=cluster.nodes) == [1, 4]
 
 
 async def test_a_volume_that_was_never_created_has_nothing_to_wait_for(cluster: Cluster) -> None:

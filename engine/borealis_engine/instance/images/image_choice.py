@@ -83,7 +83,7 @@ class ImageChoice:
             self._needs_log = True
             self._pin(partial(self._images.list_images, using=held.manifest))
             try:
-                self._image = await self._open(held)
+                self._image = await self.open_image(held)
                 return self._image
             except (BlobUnavailable, ManifestMalformed) as error:
                 log.warning("could not use page image %s at %s: %s", held.manifest[:12], format_lsn(held.end), error)
@@ -105,9 +105,10 @@ class ImageChoice:
         or ManifestMalformed if it cannot be read.
         """
         held = newest_usable((await self._images.list_images(enough=WRITE_QUORUM)).values(), history)
-        return await self._open(held) if held is not None and held.redo >= earliest else None
+        return await self.open_image(held) if held is not None and held.redo >= earliest else None
 
-    async def _open(self, held: HeldImage) -> LaterImage:
+    async def open_image(self, held: HeldImage) -> LaterImage:
+        """Read the manifest of a listed page image, without protecting that image from deletion."""
         images = self._images
         manifest = await asyncio.to_thread(parse_manifest, await images.read_blob(held.manifest))
         if images.keys is not None and manifest.encryption is None:

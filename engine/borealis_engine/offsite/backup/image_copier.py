@@ -9,6 +9,7 @@ import secrets
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
+from itertools import pairwise
 from typing import Final
 
 from borealis_engine.contract.progress import Work
@@ -16,14 +17,15 @@ from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.instance.images.image_choice import ImageChoice, newest_usable
 from borealis_engine.instance.images.piece_reader import each_in_parallel
 from borealis_engine.instance.images.starting_image import InitialImage, LaterImage, StartingImage
-from borealis_engine.offsite.backup.expiry import expire
+from borealis_engine.offsite.backup.expiry import DAY_S, expire
 from borealis_engine.offsite.backup.image_copy import ImageCopy
 from borealis_engine.offsite.backup.store.contents import Contents
 from borealis_engine.service.progress import note_progress, track_work
 from borealis_engine.volume.client.creation import open_image
 from borealis_engine.volume.client.images import ImageClient, repeat
 from borealis_engine.volume.client.log.log_source import NearestLogSource
-from borealis_engine.volume.core.history import branch_start
+from borealis_engine.volume.core.attachable import by_age, find_attachable
+from borealis_engine.volume.core.history import backtracks, branch_start, leads_to_end
 from borealis_engine.volume.core.messages import History
 from borealis_engine.volume.proto.backup import BackupImage, name_place
 from borealis_engine.volume.proto.image import Image
@@ -96,6 +98,7 @@ class ImageCopier:
                 if image is not None or time.monotonic() - self._expired_at > TIDY_S:
                     await expire(self._contents, days=self._days)
                     self._expired_at = time.monotonic()
+                await self._copy_left_branches(history())
                 on_done()
                 await self._rest(history, branch)
         finally:
@@ -131,6 +134,27 @@ class ImageCopier:
             return None
         return await self._choice.choose(history, set())
 
+    async def _copy_left_branches(self, history: History) -> None:
+        """Copy the oldest page image of each branch that a backtrack has left before the backup got an image of it.
+
+        Without one, neither the times of that branch nor its Snapshots can be restored from the backup.
+        """
+        contents = self._contents
+        oldest = time.time() - self._days * DAY_S  # an older image may be missing because it has expired
+        for start, end in pairwise([0, *(entry.start for entry in backtracks(history))]):
+            has_log = contents.earliest and end > contents.start
+            if not has_log or any(start < image.end <= end for image in contents.images.values()):
+                continue
+            before = tuple(entry for entry in history if entry.start < end)
+            with expect_within(WORK):
+                listed = find_attachable((await self._images.list_images()).values())
+                own = (it for it in listed if start < it.end <= end and leads_to_end(before, it.epoch, it.end))
+                usable = [it for it in own if it.redo >= contents.start and it.made_at > oldest]
+                if not usable:
+                    continue
+                image = await self._choice.open_image(min(usable, key=by_age))
+            await self._copy_held(image)
+
     async def _copy_held(self, image: StartingImage) -> None:
         """Copy a page image while pinning it on the volume. The log that follows the image is not pinned."""
         holding = start_task(
@@ -165,7 +189,8 @@ class ImageCopier:
         indexes = await copy.copy_shards(manifest, partial(self._read_blob, image)) if manifest else ()
         blobs = await copy.copy_blobs({image.name: 1, **(manifest.blobs if manifest else {})})
         self._has_failed = False
-        await self._describe(contents, image)
+        if last is None or image.end >= last.end:  # an earlier branch may have another major version
+            await self._describe(contents, image)
         point = manifest.point if manifest else None
         await contents.put_image(
             BackupImage(

@@ -196,6 +196,8 @@ class Contents:
         data = render_image(image)
         await self.store.put(self.folder + image.object_name, data)
         self.images[image.object_name] = parse_image(data)  # which shares its names with the other descriptions
+        # The image of an earlier branch may arrive late
+        self.images = dict(sorted(self.images.items(), key=lambda each: (each[1].log_start, each[1].end)))
         self._find_earliest()
 
     async def forget_image(self, name: str) -> BackupImage:
