@@ -26,7 +26,7 @@ def test_readers_and_endpoints(tour, shop):
     shop.borealis("scale", "shop", "--readers=2")
     [added] = set(shop.names("dbinstances")) - before
     [reader] = before - {shop.status()["writer"].rpartition("-")[0]}
-    reports = {"name": "reports", "staticMembers": [added]}
+    reports = {"name": "reports", "endpointType": "ANY", "staticMembers": [added]}
     others = {"name": "others", "excludedMembers": [added]}
     shop.patch({"customEndpoints": [reports, others]})
     await_condition(shop, "CustomEndpointsReady")
@@ -40,6 +40,8 @@ def test_readers_and_endpoints(tour, shop):
     shop.borealis("failover", "shop", "--to", added)
     assert shop.status()["writer"].startswith(f"{added}-")
     assert shop.status()["lastFailover"]["reason"] == "requested"
+    following = shop.borealis("uri", "--endpoint=reports")
+    shop.until(lambda: accepts(following) and not tour.is_read_only(following), "the endpoint has lost its member")
     shop.patch({"customEndpoints": None})
     shop.borealis("scale", "shop", "--readers=1")
     assert shop.status()["writer"].startswith(f"{added}-")

@@ -55,8 +55,10 @@ def test_iam_authentication(tour, shop):
     shop.until(lambda: accepts(with_login(shop.uri(reader=True), "billing", token)), "the reader refuses the token")
     assert not log_in("shipping", token)
     assert not log_in("billing", PASSWORD)
-    shop.patch({"iam": {"roleMappings": mappings[1:]}})
+    shop.patch({"iam": {"roleMappings": [{"role": "billing", "serviceAccount": "shipping"}]}})
     shop.until(lambda: not log_in("billing", token), "the token outlasts its mapping")
+    successor = shop.borealis("token", "--user=billing")
+    shop.until(lambda: log_in("billing", successor), "the new identity is refused")
 
 
 def test_certificates(tour, shop):

@@ -11,6 +11,7 @@ from borealis_engine.engines.postgres.binaries import find_binaries
 from borealis_local.sessions import DRIVER_ERRORS, ask
 from borealis_local.statuses import CORE
 from borealis_manage.cli.imports import ENV_FROM
+from borealis_manage.operations.clusters import object_path
 
 from tests import stock_mysql, stock_postgres
 
@@ -38,6 +39,20 @@ def test_databases_and_roles(tour, shop):
     rotated = shop.borealis("role", "uri", "shop", "keeper")
     assert rotated != keeper
     assert accepts(rotated)
+
+    def is_denied():
+        try:
+            ask(rotated, "delete from items where id = 2")
+        except DRIVER_ERRORS as error:
+            return "denied" in str(error)
+        return False
+
+    assert not is_denied()
+    [name] = [each for each in shop.names("databaseroles") if "keeper" in each]
+    lowered = {"spec": {"grants": [{"database": "stock", "access": "read"}]}}
+    path = object_path("databaseroles", "default", name)
+    shop.client().request("PATCH", path, lowered, kind="application/merge-patch+json")
+    shop.until(is_denied, "the role keeps its former privileges")
 
 
 @pytest.mark.engine("postgresql")

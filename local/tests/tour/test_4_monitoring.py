@@ -15,10 +15,6 @@ from ..cluster.incidents import USER, Incident, running_application
 pytestmark = pytest.mark.tour
 
 
-def list_statements(tour, *options):
-    return [each["name"] for each in tour.show("top", "shop", *options)["statements"]]
-
-
 def test_a_blocking_session(tour, shop, tmp_path):
     shop.patch({"monitoring": {"intervalSeconds": 1, "thresholds": {"lockWait": "2s"}}})
     with scraping(shop, tmp_path, delay="2s") as prometheus, running_application(shop) as application:
@@ -27,7 +23,7 @@ def test_a_blocking_session(tour, shop, tmp_path):
         waiting, _ = application.start("update locked set id = 3")
         incident = Incident(shop, prometheus, "BorealisSessionsBlocked")
         incident.diagnose("SessionsBlocked", f"behind session {blocker} (user {USER}, database app")
-        assert "update locked set id = ?" in list_statements(tour)
+        assert "update locked set id = ?" in [each["name"] for each in tour.show("top", "shop")["statements"]]
         assert incident.suggests("--terminate", ID=blocker)
         incident.run("--terminate", ID=blocker)
         waiting.result(60)
@@ -51,13 +47,21 @@ def test_console_and_report(tour, shop, tmp_path):
 def test_stop_and_start_keep_the_load_history(tour, shop):
     sleep = "sleep" if tour.is_mysql else "pg_sleep"
 
-    def is_in_history():
-        return f"select {sleep}(...)" in list_statements(tour, "--since=3h")
+    def run_and_measure():
+        """Return the lower of the two instances' loads in the history."""
+        for reader in (False, True):
+            shop.ask(f"select {sleep}(3)", reader=reader)
+        return min(measure("--instance=writer"), measure("--instance=reader"))
 
-    shop.until(lambda: shop.ask(f"select {sleep}(3)") and is_in_history(), "the statement is not sampled")
+    def measure(*options):
+        found = tour.show("top", "shop", "--since=3h", *options)
+        assert sum(each["load"] for each in found["users"]) == pytest.approx(found["load"] or 0, rel=0.05, abs=0.002)
+        return sum(each["load"] for each in found["statements"] if each["name"] == f"select {sleep}(...)")
+
+    shop.until(run_and_measure, "the statement is not sampled")
     shop.borealis("stop", "shop")
     assert shop.names("pods") == []
     shop.borealis("start", "shop")
-    assert is_in_history()
+    assert measure() > 0
     tour.await_commit()
     tour.await_backup()

@@ -3,10 +3,17 @@
 import time
 
 import pytest
+from borealis_local.sessions import DRIVER_ERRORS
 
 from .tour import format_time
 
 pytestmark = pytest.mark.tour
+TRIGGERS = {
+    "postgresql": """
+        create function tenfold() returns trigger language plpgsql as 'begin new.id = 10 * new.id; return new; end';
+        create trigger tenfold before insert on {} for each row execute function tenfold()""",
+    "mysql": "create trigger tenfold before insert on {} for each row set new.id = 10 * new.id",
+}
 
 
 def test_clone(tour, shop):
@@ -45,6 +52,8 @@ def test_undo_one_mistake(tour, shop):
     dropped = tour.create_table(1)
     shop.ask(f"delete from {emptied}")
     shop.ask(f"insert into {dropped} values (2)")
+    shop.ask(f"alter table {dropped} add constraint small check (id < 100)")
+    shop.ask(TRIGGERS[tour.engine].format(dropped))
     shop.ask(f"drop table {dropped}")
 
     kind, position = find(emptied)
@@ -53,7 +62,11 @@ def test_undo_one_mistake(tour, shop):
     kind, position = find(dropped)
     assert kind == "drop table"
     shop.borealis("table", "restore", "shop", dropped, "--to", position)
-    assert shop.ask(f"select id from {dropped} order by id") == [1, 2]
+    shop.ask(f"insert into {dropped} values (3)")
+    assert shop.ask(f"select id from {dropped} order by id") == [1, 2, 30]
+    for value, refusal in ((3, "(?i)duplicate"), (10, "small")):
+        with pytest.raises(DRIVER_ERRORS, match=refusal):
+            shop.ask(f"insert into {dropped} values ({value})")
     shop.until(lambda: shop.names("dbclusters") == ["shop"], "a temporary clone remains")
 
 

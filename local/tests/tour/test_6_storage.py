@@ -32,7 +32,8 @@ def test_a_table_larger_than_the_cache(tour, shop):
         shop.ask("create table wide (id int primary key, s text) with (fillfactor = 10)")
         shop.ask(f"insert into wide select i, repeat(md5(i::text), 14) from generate_series(1, {rows}) i")
     shop.until(lambda: any(each.cache.spilled_pages for each in list_statuses() if each.name == writer), "no spill")
-    shop.until(lambda: count_rebases() > rebases, "the writer does not switch to a new page image", every=1)
+    if not tour.is_mysql:  # the pages of two MySQL servers differ, so a writer keeps its own
+        shop.until(lambda: count_rebases() > rebases, "the writer does not switch to a new page image", every=1)
     tour.await_replay(shop)
     for reader in (False, True):
         assert shop.ask("select count(*) from wide where s = repeat(md5(concat(id)), 14)", reader=reader) == [rows]

@@ -25,12 +25,14 @@ def test_major_upgrade(tour, shop):
         shop.patch({"audit": None})  # conda-forge has no pgaudit for the new version
         tour.settle()
     table = tour.create_table(1)
+    shop.borealis("role", "create", "shop", "veteran")
     requested = time.time()
 
     shop.borealis("upgrade", "shop", "--to", new)
     tour.check()
     assert (read(shop), read(shop, reader=True)) == (new, new)
     shop.ask(f"insert into {table} values (2)")
+    shop.borealis("role", "rotate", "shop", "veteran", "--timeout=60")
     if not tour.is_mysql:
         check_integrity(shop)
 
@@ -45,6 +47,7 @@ def test_a_second_region(tour):
     tour.stack.callback(us.borealis, "local", "down", "--purge")
     us.borealis("local", "up", "--empty")
     apply_secret(us, KEY, key=secrets.token_bytes(32))
+    # Its own key, and no store for logs
     secondary = (
         f"--kms-key-id={ENCRYPTED['kmsKeyId']}",
         "--readers=0",
@@ -77,9 +80,9 @@ def test_restore_after_deletion(tour, shop):
     point = time.time()
     shop.ask(f"insert into {table} values (2)")
     shop.patch({"deletionProtection": True})
-    assert "deletionProtection" in refuse(shop, "delete", "shop", "--yes", "--with-snapshots")
+    assert "deletionProtection" in refuse(shop, "delete", "shop", "--yes")
     shop.patch({"deletionProtection": False})
-    shop.borealis("delete", "shop", "--yes", "--with-snapshots")
+    shop.borealis("delete", "shop", "--yes")
     tour.discarded.append((point, time.time()))
     shop.until(lambda: not shop.names("pvc"), "a disk remains")
 

@@ -5,12 +5,14 @@ from typing import Any
 
 import pytest
 from borealis_engine.contract.engines import POSTGRESQL
+from borealis_engine.contract.names import ENV_SETTINGS
+from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.status import DatabaseSpec, InstanceStatus
 from borealis_operator.api.catalogue import Catalogue
 from borealis_operator.api.cluster import ClusterStatus, parse_spec
 from borealis_operator.api.errors import ConfigInvalid
 from borealis_operator.api.extensions import parse_extensions
-from borealis_operator.api.pods.containers import own_container
+from borealis_operator.api.pods.containers import own_container, read_variable
 
 from ..stage import KEY, Stage, change
 
@@ -100,6 +102,12 @@ def test_a_copy_runs_no_jobs_unless_asked(spec: dict[str, Any], runs_jobs: bool)
     status = ClusterStatus()
     parsed = parse_spec(spec, status, Catalogue(images={"17": "engine:17"}), created=False)
     assert parsed.runs_jobs is runs_jobs
+
+
+async def test_the_instances_are_told_to_run_no_jobs(stage: Stage) -> None:
+    stage.declare({"readers": 0, "extensions": [{"name": "pg_cron"}], "runScheduledJobs": False})
+    await stage.settle()
+    assert not Settings.from_json(read_variable(stage.writer_pod(), ENV_SETTINGS)).runs_jobs
 
 
 @pytest.mark.parametrize(
