@@ -1,6 +1,7 @@
 """Each maker of page images works on a disk that is much smaller than the database and than the changes."""
 
 import asyncio
+import json
 import re
 from collections.abc import AsyncIterator
 from dataclasses import replace
@@ -14,10 +15,12 @@ from borealis_engine.instance.images.lazy.missing_pages import is_available
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import DEADLINE_S, Agent, ask, read_lsn
 from borealis_engine.testing.clones import RestoredNodes, revise
+from borealis_engine.testing.forked import ENV_CONSTANTS
 from borealis_engine.testing.waiting import eventually
 from borealis_engine.volume.core.spill import choose_yield_mark
 from borealis_engine.volume.proto.pages import PAGE
 
+from ..conftest import HURRIED
 from ..sources import HASTY, NEW, SPEC, Backup, running
 from ..unreplayable import resync
 from .test_agent_sparse_images import COMPARE, DIFFERS, NOISE, WIDE, small_disk, write
@@ -30,6 +33,7 @@ pytestmark = [
     pytest.mark.long,
 ]
 DISK = 192  # MiB
+CACHE = 48  # MiB of it for pages: WAL takes 48, and eviction keeps 96 free
 PAGES = 3 * (DISK << 20) // PAGE
 NOISES = [f"noise{number}" for number in range(5)]  # more than the spool holds
 LOAD = (WIDE.format("wide", PAGES), *map(NOISE.format, NOISES))
@@ -37,6 +41,8 @@ CONTENT = " union all ".join(
     f"select '{table}', count(*), sum(hashtext(ctid::text || t::text)) from {table} t" for table in ("wide", *NOISES)
 )
 NO_SPACE = "No space left"
+# A materializer lowers its CPU priority, so concurrent tests would slow it three times as much as other processes
+NORMAL_PRIORITY = {ENV_CONSTANTS: json.dumps(HURRIED | {"main.materializer.NICE": 0})}
 
 
 @pytest.fixture
@@ -75,20 +81,23 @@ async def await_rebase(maker, writer):
 
 
 async def test_the_materializer_spills_and_rebases_without_a_restart(pods):
+    """A ballast file halves the cache, so half the table has the same ratio to it."""
     writer, reader, maker = pods
+    pages = PAGES // 2
     await lead(writer)
     with small_disk(maker, DISK):
-        await maker.start(COMPARE)
+        (maker.directory / f"data-{maker.number}" / "ballast").write_bytes(bytes(CACHE // 2 << 20))
+        await maker.start(COMPARE | NORMAL_PRIORITY)
         await maker.ready(Role.MATERIALIZER)
-        await write(writer, *LOAD, spec=SPEC)
+        await write(writer, WIDE.format("wide", pages), *map(NOISE.format, NOISES), spec=SPEC)
         first = await await_rebase(maker, writer)
-        assert first.cache.spilled_pages > PAGES // 2
+        assert first.cache.spilled_pages > pages // 2
         [old] = [image.name for image in (await writer.nodes.status(0)).images if image.redo_lsn == first.image_lsn][
             -1:
         ]
         await write(writer, "update wide set i = -i", "vacuum wide", spec=SPEC)  # each page again, now above an image
         second = await await_rebase(maker, writer)
-        assert second.cache.spilled_pages > first.cache.spilled_pages + PAGES // 2
+        assert second.cache.spilled_pages > first.cache.spilled_pages + pages // 2
         await writer.nodes.shows(0, lambda status: old not in {image.name for image in status.images})
         assert (second.disk_needed, maker.log().count("attached in")) == (0, 1)
         assert "images_compared_total 0" not in (await maker.probe("/metrics"))[1]
