@@ -91,7 +91,10 @@ def test_proxy(tour, shop):
     commits = 0
     epoch = shop.status()["epoch"]
     with psycopg.connect(uri, autocommit=True) as session, ThreadPoolExecutor(1) as thread:
-        switchover = thread.submit(shop.borealis, "failover", "shop")
+        with session.transaction():
+            session.execute(f"lock {table}")
+            switchover = thread.submit(shop.borealis, "failover", "shop")
+            await_condition(shop, "SwitchoverReady", reason="OpenTransactions")
         while not switchover.done():
             with session.transaction():
                 session.execute(f"update {table} set id = id + 1; select pg_sleep(0.05)")

@@ -99,7 +99,8 @@ def test_audit_log(tour, shop):
     records = read("--audit")
     own = [each for each in records if each.get("role") == USER]
     assert {"login", "login_failed", "logout"} <= {each["kind"] for each in own}
-    assert {each["class"] for each in own if each["kind"] == "statement"} == {"ddl"}
+    assert {each["class"] for each in own if each["kind"] == "statement"} == {"ddl", "write"}
+    assert {each["role"] for each in records if each.get("class") == "write"} == {USER}
     assert any(each.get("class") == "role" and "audited" in each["statement"] for each in records)
     assert "create" in [each["action"] for each in records if each["kind"] == "operator"]
     assert "planted" not in json.dumps(records)

@@ -16,7 +16,7 @@ from borealis_manage.operations.clusters import object_path
 from tests import stock_mysql, stock_postgres
 
 from ..cluster.upgrading import with_versions
-from .tour import accepts, await_condition, with_database
+from .tour import accepts, await_condition, with_database, with_login
 
 pytestmark = pytest.mark.tour
 
@@ -102,17 +102,24 @@ def stock_database(tour):
 
 def test_import(tour, shop):
     target = with_database(shop.uri(), "legacy")
+    into = ["--cluster=shop"]
+    if not tour.is_mysql:
+        shop.ask("create database legacy")
+        into.append("--to=postgresql:///legacy")
     with stock_database(tour) as source:
-        importing = replace(shop, env={ENV_FROM: source})
+        importing = replace(shop, env={**shop.env, ENV_FROM: source})
         ask(source, "create table orders (id serial primary key, note text)")
         ask(source, "insert into orders (note) values ('copied'), ('old'), ('gone')")
-        importing.borealis("import", "--cluster=shop")
+        ask(source, f"create user cashier {'identified by' if tour.is_mysql else 'password'} 'of-old'")
+        ask(source, "grant select on orders to cashier")
+        importing.borealis("import", *into)
         ask(source, "insert into orders (note) values ('später'), ('gone')")
         ask(source, "update orders set note = null where note = 'old'")
         ask(source, "delete from orders where note = 'gone'")
-        importing.borealis("import", "cutover", "--cluster=shop")
+        importing.borealis("import", "cutover", *into)
     ask(target, "insert into orders (note) values ('new')")
-    assert ask(target, "select * from orders order by id") == [(1, "copied"), (2, None), (4, "später"), (6, "new")]
+    rows = ask(with_login(target, "cashier", "of-old"), "select * from orders order by id")
+    assert rows == [(1, "copied"), (2, None), (4, "später"), (6, "new")]
 
 
 def test_a_serverless_development_cluster(tour):

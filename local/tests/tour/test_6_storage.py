@@ -4,7 +4,7 @@ import pytest
 from borealis_engine.engines.mysql.testing.dialect import MysqlDialect
 from borealis_engine.service.host.disk_space import DiskSpace
 from borealis_local.soak.logs import read_lines
-from borealis_local.statuses import CORE
+from borealis_local.statuses import CORE, StatusReader
 
 from installcheck.small_cache import BALLAST, shrink_caches
 
@@ -69,3 +69,5 @@ def test_a_volume_grows(tour):
             return claim["status"]["capacity"]["storage"] != "200Mi"
 
         growing.until(has_grown, "the claim is not expanded", every=0.5)
+        statuses = StatusReader.of(growing.client(), "growing")
+        growing.until(lambda: any(it.claim > 200 << 20 for it in statuses.storage()), "the node keeps its first size")

@@ -10,7 +10,7 @@ from borealis_local.soak.startup import ENCRYPTED, KEY
 from ..cluster.upgrading import check_integrity, read_version, refuse
 from ..cluster.upgrading_mysql import read_series
 from .servers import NEXT_MYSQL, has_next_mysql
-from .tour import apply_secret, format_time
+from .tour import apply_secret, await_condition, format_time
 
 pytestmark = pytest.mark.tour
 
@@ -70,6 +70,8 @@ def test_a_second_region(tour):
     assert "--allow-data-loss" in refuse(eu, "global", "failover", "shop")
     eu.borealis("global", "failover", "shop", "--allow-data-loss")
     tour.follow(eu)
+    eu.patch({"global": {"maxRpo": "1s"}})
+    await_condition(eu, "GlobalReplication", reason="CommitsHeld")
     eu.borealis("global", "remove", "shop", "--region=us")
     assert not eu.spec().get("global", {}).get("peers")
 

@@ -28,7 +28,7 @@ SPEC = {
     "databaseName": "app",
     "instance": {"scratch": {"size": f"{SMALLEST_DISK >> 20}Mi"}},
     "backtrackWindow": 1,
-    "audit": {},
+    "audit": {"classes": ["ddl", "role", "write"], "roles": [USER]},
     "serverLogExport": {},
 }
 BY_ENGINE = {

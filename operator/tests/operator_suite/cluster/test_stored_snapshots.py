@@ -144,6 +144,7 @@ async def test_a_snapshot_of_the_future_neither_ends_the_schedule_nor_displaces_
     assert len(saved.named("Snapshot")) == 2
 
 
+@pytest.mark.core
 async def test_a_schedule_keeps_the_newest_snapshots_and_nothing_on_the_volume(saved: Stage) -> None:
     change(saved, backup=HOURLY)
     for _ in range(3):
