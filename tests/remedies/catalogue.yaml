@@ -186,7 +186,7 @@ actions:
   apply-maintenance:
     test: operator/tests/operator_suite/maintenance/test_upgrade.py::test_unasked_only_the_materializer_restarts_and_a_request_is_for_once
   start:
-    test: local/tests/cluster/test_whole_cluster.py::test_a_stop_ends_all_pods_and_a_start_has_every_row
+    test: local/tests/tour/test_4_monitoring.py::test_stop_and_start_keep_the_load_history
   backtrack:
     test: local/tests/cluster/test_failing_promotions.py::test_reads_go_on_and_a_backtrack_brings_a_writer
   restore:
