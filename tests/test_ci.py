@@ -6,6 +6,7 @@ import shlex
 import subprocess
 import sys
 import time
+from types import SimpleNamespace
 
 import pytest
 from borealis_engine.testing.waiting import DeadlinePassed
@@ -163,6 +164,15 @@ def test_the_cpu_time_of_a_test_includes_a_process_that_has_lost_its_parent(play
 def test_a_job_that_would_end_too_late_is_left_out_and_named(play, capsys):
     assert play("pass", end=time.monotonic() + 1.5 * jobs.UNMEASURED_S, pace=2)[1] == []
     assert "  test_0.py\n" in capsys.readouterr().out
+
+
+@pytest.mark.slow
+def test_a_job_that_outlasts_the_run_is_interrupted_and_left_out(play, monkeypatch, capsys):
+    monkeypatch.setattr(run, "OVERTIME_S", 1 - 600)
+    monkeypatch.setattr(run, "time", SimpleNamespace(monotonic=iter([0, 0, 1, 1]).__next__))
+    done, _ = play("import signal; signal.pause()", end=600)
+    assert (done.passed, done.failed) == ({}, {})
+    assert "the time is up" in capsys.readouterr().out
 
 
 def list_recorded(suite):

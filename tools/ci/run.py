@@ -26,6 +26,7 @@ FLAKY_SHARE: Final = 0.03  # of the jobs that have passed; it raises TOO_MANY_FL
 # A command is interrupted after HUNG_FACTOR times its usual duration, plus HUNG_EXTRA_S
 HUNG_FACTOR: Final = 4
 HUNG_EXTRA_S: Final = 1200
+OVERTIME_S: Final = 180  # after the end of a timed run, for jobs that take longer than recorded
 SHOWN_BYTES: Final = 60_000  # of the end of a log
 
 
@@ -67,7 +68,7 @@ class Run:
 
         def execute_in_time(batch: Sequence[Job]) -> None:
             if time.monotonic() + pace * sum(job.seconds for job in batch) <= end:
-                self._execute(batch)
+                self._execute(batch, cutoff=end + OVERTIME_S)
 
         for alone, group in groupby((job for job in due if not job.on_kind), lambda job: job.alone):
             with ThreadPoolExecutor(1 if alone else 2) as threads:
@@ -99,15 +100,19 @@ class Run:
         say(f"The logs are in {self._folder}.")
         say(f"jobs: {len(jobs) - len(left) - len(self.failed)} passed, {len(self.failed)} failed")
 
-    def _execute(self, jobs: Sequence[Job], *, suffix: str = "") -> None:
+    def _execute(self, jobs: Sequence[Job], *, suffix: str = "", cutoff: float = math.inf) -> None:
         title = _name_command(jobs) + suffix
         began = time.monotonic()
         usual = sum(job.seconds for job in jobs)
         if jobs[0].alone:
             say(f"=== {title}: about {usual:.0f} s")
-        status, outcomes, log = self._call(render_command(jobs), title, HUNG_FACTOR * usual + HUNG_EXTRA_S)
+        limit = math.ceil(min(HUNG_FACTOR * usual + HUNG_EXTRA_S, cutoff - began))
+        status, outcomes, log = self._call(render_command(jobs), title, limit)
         seconds = time.monotonic() - began
         ended = [each for each in outcomes if each.verdict is not Verdict.COLLECTED]
+        if status and time.monotonic() >= cutoff and all(each.verdict is Verdict.PASSED for each in ended):
+            say(f"=== {title}: left out, since it has not ended after {seconds:.0f} s and the time is up")
+            return
         # Of jobs that share a command, only the one with the failed test is to blame for the exit status.
         blameless = not status or (len(jobs) > 1 and any(each.verdict is Verdict.FAILED for each in ended))
         text = log.read_bytes()[-SHOWN_BYTES:].decode(errors="replace").strip()
