@@ -40,8 +40,7 @@ def test_readers_and_endpoints(tour, shop):
     shop.borealis("failover", "shop", "--to", added)
     assert shop.status()["writer"].startswith(f"{added}-")
     assert shop.status()["lastFailover"]["reason"] == "requested"
-    following = shop.borealis("uri", "--endpoint=reports")
-    shop.until(lambda: accepts(following) and not tour.is_read_only(following), "the endpoint has lost its member")
+    tour.await_endpoint(shop.borealis("uri", "--endpoint=reports"), read_only=False)
     shop.patch({"customEndpoints": None})
     shop.borealis("scale", "shop", "--readers=1")
     assert shop.status()["writer"].startswith(f"{added}-")

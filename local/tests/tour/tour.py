@@ -101,6 +101,17 @@ class Tour:
         query = "select @@super_read_only" if self.is_mysql else "select pg_is_in_recovery()"
         return bool(sessions.ask(uri, query)[0][0])
 
+    def await_endpoint(self, uri: str, *, read_only: bool) -> None:
+        """Wait until an endpoint leads to a reader, or to the writer. Local mode closes connections when it moves."""
+
+        def has_moved() -> bool:
+            try:
+                return self.is_read_only(uri) == read_only
+            except sessions.DRIVER_ERRORS:
+                return False
+
+        self.shop.until(has_moved, f"the endpoint leads to no {'reader' if read_only else 'writer'}")
+
     def create_table(self, *ids: int) -> str:
         """Return the name of a new table with these rows."""
         table = f"t{secrets.token_hex(4)}"
@@ -128,7 +139,7 @@ class Tour:
     def await_replay(self, replica: LocalCluster) -> None:
         """Wait until a cluster's reader endpoint leads to a replica that has all commits so far."""
         uri = replica.uri(reader=True)
-        replica.until(lambda: accepts(uri) and self.is_read_only(uri), "the reader endpoint leads to no reader")
+        self.await_endpoint(uri, read_only=True)
         if self.is_mysql:
             query = f"select gtid_subset('{self.shop.ask('select @@gtid_executed')[0]}', @@gtid_executed)"
         else:
@@ -138,6 +149,7 @@ class Tour:
     def settle(self) -> None:
         readers = self.shop.spec()["readers"]
         self.shop.until(lambda: self.shop.settled() and self.shop.healthy(readers), "it does not settle", seconds=240)
+        self.await_endpoint(self.shop.uri(reader=True), read_only=True)
         self.await_commit()
 
     def kill_writer(self) -> None:
