@@ -65,15 +65,11 @@ STOP_GRACE_S = 6.0
 OPERATOR_GRACE_S = 15.0 if "COVERAGE_PROCESS_START" in os.environ else 1.5  # coverage.py saves its data at exit
 DEFAULT_OUTAGE_S = 10.0
 OPERATOR_LOG = "operator.log"
-OPERATOR_SETTINGS = ("BOREALIS_ENGINE_IMAGES", "BOREALIS_INSTANCE_CLASSES")  # passed on if this process has them
+COVERAGE = ("COVERAGE_PROCESS_START", "COVERAGE_FILE")  # of `make coverage`
+# Passed on if this process has them
+OPERATOR_SETTINGS = ("BOREALIS_ENGINE_IMAGES", "BOREALIS_INSTANCE_CLASSES", *COVERAGE)
 # Passed on to every pod, for tests and benchmarks
-POD_SETTINGS = (
-    "BOREALIS_COMPARE_IMAGES",
-    "BOREALIS_HASTY_IMAGES",
-    "LD_PRELOAD",
-    "COVERAGE_PROCESS_START",
-    "COVERAGE_FILE",
-)
+POD_SETTINGS = ("BOREALIS_COMPARE_IMAGES", "BOREALIS_HASTY_IMAGES", "LD_PRELOAD", *COVERAGE)
 
 
 def lock(state: State) -> int:
