@@ -1,4 +1,4 @@
-"""PostgreSQL's parameters under load: a mistake restarts nothing; restarts begin with the readers. Extensions."""
+"""PostgreSQL's parameters under load: a reload disturbs no client; restarts begin with the readers. Extensions."""
 
 import json
 import time
@@ -14,8 +14,25 @@ from e2e.process import wait_until
 from e2e.report import Scenario
 from e2e.workload import ClientPod, Ledger
 
+CALM_S = 5.0  # longest wait of a commit during a reload
 SWITCHOVER_S = 30.0
 RESTARTED = "track_activity_query_size"  # PostgreSQL's default is 1kB
+
+
+def test_by_reload(scenario: Scenario, cluster: Kind, client: ClientPod, quickstart: Database) -> None:
+    """A parameter changed by reload under load: on all instances, and no pod is replaced."""
+    quickstart.wait_until_whole(READERS, timeout=180)
+    before = quickstart.pod_uids()
+    with Ledger(client=client, url=quickstart.url(), name="reload") as ledger:
+        start = time.monotonic()
+        _set(cluster, quickstart, work_mem="9MB", log_min_duration_statement=2000)
+        wait_until("all have it", lambda: _everywhere(client, quickstart, "work_mem") == {"9MB"}, timeout=60)
+        scenario.figures["seconds_to_reload"] = round(time.monotonic() - start, 1)
+        quickstart.wait_for_condition("ParametersApplied", "True", timeout=60)
+        ledger.wait_for_commits(50, timeout=30)
+    ledger.audit(scenario, longest_gap=CALM_S)
+    assert ledger.summary["refused"] == ledger.summary["unknown"] == 0, ledger.summary
+    assert quickstart.pod_uids() == before
 
 
 @repeated
