@@ -143,8 +143,7 @@ class Contents:
                 return await _read_object(self.store, self.folder + name, parse_image)
 
         found = {**self.images, **dict(zip(new, await asyncio.gather(*map(get, new)), strict=True))}
-        images.sort(key=lambda name: (found[name].log_start, found[name].end))  # names are ordered by `log_start` alone
-        self.images = {name: found[name] for name in images}
+        self.images = _sort_images({name: found[name] for name in images})
         self._find_earliest()
         await self._read_histories()  # last: a history is written before its log
         self._last = max(self.log.stretches, default=NOTHING)
@@ -196,8 +195,7 @@ class Contents:
         data = render_image(image)
         await self.store.put(self.folder + image.object_name, data)
         self.images[image.object_name] = parse_image(data)  # which shares its names with the other descriptions
-        # The image of an earlier branch may arrive late
-        self.images = dict(sorted(self.images.items(), key=lambda each: (each[1].log_start, each[1].end)))
+        self.images = _sort_images(self.images)  # the image of an earlier branch may arrive late
         self._find_earliest()
 
     async def forget_image(self, name: str) -> BackupImage:
@@ -348,6 +346,11 @@ class Contents:
 def history_name(epoch: int) -> str:
     """Return the name of the backup object that lists the volume's epochs (leadership terms) up to `epoch`."""
     return f"{HISTORIES}/{epoch:08X}"
+
+
+def _sort_images(images: dict[str, BackupImage]) -> dict[str, BackupImage]:
+    """Return the page images in the order of the log. Their names are ordered by `log_start` alone."""
+    return dict(sorted(images.items(), key=lambda each: (each[1].log_start, each[1].end)))
 
 
 async def _list(contents: Contents, folder: str) -> list[str]:
