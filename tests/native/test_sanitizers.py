@@ -58,7 +58,11 @@ TESTS = {  # in engine/tests, by the folder of the library that they exercise
         f"{SMALL_DISK}::test_at_the_spill_limit_only_the_statement_fails",
         "agent/mysql/test_agent_binlog.py::test_a_new_reader_and_the_next_writer_offer_what_earlier_writers_logged",
     ),
-    "engines/mysql/plugin": ("mysql/plugin/test_plugin_in_mysqld.py", "mysql/plugin/test_plugin_for_programs.py"),
+    "engines/mysql/plugin": (
+        "mysql/plugin/test_plugin_in_mysqld.py",
+        "mysql/plugin/test_plugin_for_programs.py",
+        "mysql/plugin/test_plugin_as_stock.py",
+    ),
 }
 MISTAKES = {
     "heap-buffer-overflow": "library().borealis_crc32c(bytes(1000), 2000, 0)",

@@ -54,8 +54,7 @@ OWN: Final[Mapping[str, str]] = {
     **dict.fromkeys(
         (
             "automatic_sp_privileges", "default_storage_engine", "default_table_encryption", "default_week_format",
-            "disabled_storage_engines", "div_precision_increment", "innodb_default_row_format", "innodb_strict_mode",
-            "mysql_native_password",
+            "disabled_storage_engines", "div_precision_increment", "innodb_default_row_format", "mysql_native_password",
         ),
         _EQUAL,
     ),
@@ -80,7 +79,7 @@ OWN: Final[Mapping[str, str]] = {
 FIXED: Final[Mapping[str, str]] = {
     **dict.fromkeys(
         (
-            "enforce_gtid_consistency", "gtid_mode", "innodb_file_per_table", "innodb_strict_mode",
+            "enforce_gtid_consistency", "gtid_mode", "innodb_file_per_table",
             "log_replica_updates", "log_slave_updates", "partial_revokes", "performance_schema", "skip_name_resolve",
         ),
         "on",
@@ -107,6 +106,6 @@ OWN_FAMILIES: Final[Mapping[str, str]] = {  # by regular expression
     r".*(dir|directory|directories|_file|_path|_filename)|(admin|mysqlx|ndb).*|skip_networking": _PLACE,
     r"innodb_(doublewrite|log_file|redo_log|undo_log_encrypt|buffer_pool_(dump|load|chunk)|validate).*": _FILES,
     r"ssl_(capath|crl|crlpath|fips_mode)|.*_auto_generate_rsa_keys": _TLS,
-    r"(skip|plugin|early_plugin|persist|initialize|keyring|borealis|aws).*|upgrade|chroot|daemonize": _ESCAPE,
+    r"(skip|plugin|early_plugin|persist|initialize|keyring|borealis|aurora|aws).*|upgrade|chroot|daemonize": _ESCAPE,
     r"log_error.*|log_raw|log_timestamps|log_output|general_log|lc_messages": _LOGS,
 }

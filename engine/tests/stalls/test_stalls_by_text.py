@@ -8,9 +8,11 @@ from contextlib import AsyncExitStack, contextmanager
 import pytest
 from borealis_engine.contract.audit import AuditRules, LogExport
 from borealis_engine.engines.mysql import mysqld
-from borealis_engine.engines.mysql.plugin import gatekeeper
 from borealis_engine.engines.mysql.plugin.frames import SIZE
+from borealis_engine.engines.mysql.plugin.questions import Question
 from borealis_engine.engines.mysql.plugin.records import ReportParser, parse_report
+from borealis_engine.engines.mysql.plugin.row_order import RowOrder
+from borealis_engine.engines.mysql.plugin.vetting import ClusterTerms, Vetting
 from borealis_engine.engines.mysql.sql import active_sessions as mysql_sessions
 from borealis_engine.engines.postgres.audit.collector import HEAD, JsonLog
 from borealis_engine.engines.postgres.hba import report_plaintext
@@ -110,7 +112,7 @@ class Catalog:
         if "check_clause" in query:
             return [("a+" * 30_000,)] * 5
         if "column_key" in query:
-            return [("at", "timestamp", 0, 0, 0, "")]
+            return [("at", "timestamp", "", 0, "")]
         return [(1,)] if "@@" in query else []
 
 
@@ -129,7 +131,8 @@ TERMS = "+a" * 250_000  # half of what the plugin sends at most
     ids=["create", "alter", "a long present check", "select", "set"],
 )
 async def test_the_check_of_a_long_mysql_statement(statement):
-    question = gatekeeper._parse_question([b"1", b"app", b"utf8mb4", b"0", statement.encode()])
+    question = Question.parse([b"statement", b"1", b"app", b"utf8mb4", b"0", b"0", b"", statement.encode()])
     async with AsyncExitStack() as held:
-        answer = await without_stall(gatekeeper._Vetting(Catalog(), question, held)._vet())
+        order = RowOrder(Catalog(), question, held)
+        answer = await without_stall(Vetting(Catalog(), question, ClusterTerms(), order).decide())
     assert "refuses" not in answer

@@ -14,10 +14,10 @@ from borealis_engine.contract.mysql_parameters import AT_CREATION
 from borealis_engine.service.host.errors import CommandFailed
 
 FILE: Final = "borealis.options"  # JSON: the values by name
+GENERATES_KEYS: Final = "sql_generate_invisible_primary_key"
 NEW_DEFAULTS: Final[Mapping[str, str]] = {  # parameters override them
-    "sql_generate_invisible_primary_key": "ON",
-    # Schema migration tools would treat a visible generated key as drift from their models, and drop it
-    "show_gipk_in_create_table_and_information_schema": "OFF",
+    GENERATES_KEYS: "OFF",  # releases 0.3.0 and 0.4.0 stored ON (decision 165)
+    "binlog_row_event_max_size": "2M",  # a replica scans a table without a key once for each event
 }
 _SWITCH: Final = {"1": "ON", "TRUE": "ON", "0": "OFF", "FALSE": "OFF"}
 
@@ -29,6 +29,11 @@ def choose_creation_options(parameters: Mapping[str, str]) -> dict[str, str]:
         if why := explain_value(name, value):
             raise CommandFailed(f"spec.parameters.{name}: {why}; correct it, and the database is created")
     return {**NEW_DEFAULTS, **chosen}
+
+
+def expects_keyless_tables(created: Mapping[str, str]) -> bool:
+    """Return whether a release has created the database that leaves tables without a key, and guards them instead."""
+    return created.get(GENERATES_KEYS) == "OFF"
 
 
 def explain_value(name: str, value: str) -> str:

@@ -28,7 +28,7 @@ from borealis_engine.volume.proto.image import Image
 class MysqlEngine:
     """The `SqlEngine` for one installed release series of MySQL, such as 8.4."""
 
-    has_topology = False
+    has_topology = True
 
     def __init__(self, binaries: MysqlBinaries) -> None:
         """Wrap one MySQL installation. Raise BinariesMissing if Borealis's native libraries are not built.

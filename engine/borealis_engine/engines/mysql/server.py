@@ -16,10 +16,11 @@ from typing import Any, Final
 
 from borealis_engine.contract.audit import LogEvent, RecordKind, render_time
 from borealis_engine.contract.consumers import Consumers
+from borealis_engine.contract.versions import Level
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.engines.mysql import settings
 from borealis_engine.engines.mysql.binaries import MysqlBinaries
-from borealis_engine.engines.mysql.creation import read_creation_options
+from borealis_engine.engines.mysql.creation import expects_keyless_tables, read_creation_options
 from borealis_engine.engines.mysql.damage import find_damage
 from borealis_engine.engines.mysql.formats.binlog import FEED_ID
 from borealis_engine.engines.mysql.history.cuts import write_cuts
@@ -36,7 +37,7 @@ from borealis_engine.engines.mysql.log.replay import observe_replay
 from borealis_engine.engines.mysql.log.still import WITHOUT_REDO, quiesced
 from borealis_engine.engines.mysql.log.throttle import tell_backlog
 from borealis_engine.engines.mysql.mysqld import Mysqld, find_complaint, find_crash, find_errors, render_command
-from borealis_engine.engines.mysql.plugin.host import PluginHost
+from borealis_engine.engines.mysql.plugin.host import ClusterTerms, PluginHost
 from borealis_engine.engines.mysql.rules import MysqlRules
 from borealis_engine.engines.mysql.server_uuid import choose_uuid, write_uuid
 from borealis_engine.engines.mysql.sql.active_sessions import observe_sessions
@@ -216,7 +217,11 @@ class MysqlServer:
                 setup.logs.add([LogEvent(time=render_time(time.time()), kind=RecordKind.MESSAGE, message=text)])
 
         stack.push_async_callback(sessions.aclose)
-        await stack.enter_async_context(self._plugin.serve())
+        terms = ClusterTerms(
+            adjusts_appliers=lambda: self.configuration.level() >= Level.ASSURANCES,
+            refuses_keyless_xa=expects_keyless_tables(self._variables.created),
+        )
+        await stack.enter_async_context(self._plugin.serve(terms, self._prove_definitions))
         stack.push_async_callback(self.feed.aclose)
         rules = MysqlRules(self._folder)
         command = render_command(self._binaries, self._data, setup.account, self._options)
@@ -319,6 +324,9 @@ class MysqlServer:
         await asyncio.to_thread(drop_redo, self._data)
         write_cuts(self._data, (), b"")  # the cuts refer to a log that will not be continued
         return Lsn(0)
+
+    async def _prove_definitions(self, client: int) -> None:
+        await self.promotion.prove_definitions(client)
 
     def _require_started(self) -> tuple[Mysqld, MysqlRules, MysqlPromotion]:
         if self._running is None:

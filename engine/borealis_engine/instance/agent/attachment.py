@@ -446,6 +446,7 @@ class Attachment:
             configuration=replace(
                 configuration,
                 binlog_retention=lambda: self._members.config.binlog_retention,
+                level=lambda: self._members.config.level,
                 volume=self._members.config.backup_uid,
             ),
             on_progress=partial(state.tell_progress, f"reading image {image.name[:12]}"),

@@ -116,6 +116,7 @@ class ServerConfiguration:
     topology: Topology = field(default_factory=Topology)
     # Returns `VolumeConfig.binlog_retention`, which also a server without parameters needs
     binlog_retention: Callable[[], float] = field(default=lambda: 0.0, compare=False, repr=False)
+    level: Callable[[], int] = field(default=lambda: 0, compare=False, repr=False)  # returns `VolumeConfig.level`
     volume: str = field(default="", compare=False)  # `VolumeConfig.backup_uid`, under which no durable log is ever lost
 
 

@@ -24,9 +24,12 @@ class StatementGenerator:
     def __iter__(self) -> Iterator[tuple[str, ...]]:
         """Yield groups of statements without end. A group leaves no transaction open."""
         yield from ((self._create(table), self._insert(table)) for table in TABLES)
-        kinds = {self._transaction: 30, self._prepared: 3, self._definition: 6, self._copy: 2, self._setting: 3}
+        kinds = self._weigh_kinds()
         while True:
             yield self._random.choices(list(kinds), list(kinds.values()))[0]()
+
+    def _weigh_kinds(self):
+        return {self._transaction: 30, self._prepared: 3, self._definition: 6, self._copy: 2, self._setting: 3}
 
     def _pick(self, *options):
         return self._random.choice(options)

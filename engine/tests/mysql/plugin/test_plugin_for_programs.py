@@ -1,75 +1,19 @@
-"""What the plugin does so that ordinary programs run, on two servers with a cluster's accounts and generated keys.
-
-After each test, the replica must have the source's definitions, rows and privileges.
-"""
+"""What the plugin does so that ordinary programs run, in a database of release 0.4.0, which generates keys."""
 
 import asyncio
-import shutil
-import subprocess
-import tempfile
-from pathlib import Path
 
 import pymysql
 import pytest
-import pytest_asyncio
-from borealis_engine.engines.mysql.creation import NEW_DEFAULTS
 from borealis_engine.engines.mysql.plugin import gatekeeper
-from borealis_engine.engines.mysql.settings import REPLICATION
-from borealis_engine.engines.mysql.sql.schema import FIRST_STATEMENTS, MASTER_RIGHTS, TEMPLATE
+from borealis_engine.engines.mysql.sql.schema import MASTER_RIGHTS, TEMPLATE
 from pymysql.constants import CLIENT, COMMAND
 
-from .test_plugin_in_mysqld import PATIENCE_S, PLAIN, refused, serving
+from .test_plugin_in_mysqld import refused
 
 pytestmark = [pytest.mark.mysql, pytest.mark.asyncio(loop_scope="module")]
-OPTIONS = {
-    **NEW_DEFAULTS, "partial_revokes": "ON", "log_bin_trust_function_creators": "ON",
-    "disabled_storage_engines": REPLICATION["disabled_storage_engines"],
-}  # fmt: skip
-MASTER = f"create user app identified by 'pw';\ngrant {MASTER_RIGHTS} on *.* to app with grant option as {TEMPLATE};\n"
-STATE = (
-    """select table_name, column_name, ordinal_position, column_type, column_default, collation_name, column_key, extra
-    from information_schema.columns where table_schema = 'd' order by 1, 3""",
-    "select * from mysql.user order by 1, 2",
-    "select * from mysql.db order by 1, 2, 3",
-    "select * from mysql.global_grants order by 1, 2, 3",
-)
+CREATED = {"sql_generate_invisible_primary_key": "ON", "show_gipk_in_create_table_and_information_schema": "OFF"}
 WRITE_ACCOUNTS = "update mysql.user set Super_priv = 'Y' where user = 'nobody'"
 DENIED = 1142
-
-
-@pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def servers(mysql_binaries):
-    with tempfile.TemporaryDirectory() as name:
-        first, second, script = (Path(name, each) for each in ("source", "replica", "first.sql"))
-        script.write_text(FIRST_STATEMENTS + MASTER)
-        command = [mysql_binaries.path("mysqld"), *PLAIN, "--initialize-insecure", "--partial-revokes=ON"]
-        command += [f"--datadir={first}", f"--init-file={script}"]
-        await asyncio.to_thread(subprocess.run, command, check=True, capture_output=True, timeout=300)
-        (first / "auto.cnf").unlink()
-        shutil.copytree(first, second)
-        async with (
-            serving(mysql_binaries, first, 1, **OPTIONS) as source,
-            serving(mysql_binaries, second, 2, **OPTIONS) as replica,
-        ):
-            await replica.sessions.rows(
-                "change replication source to source_host = '127.0.0.1', source_port = %s, source_user = 'app', "
-                "source_password = 'pw', source_ssl = 1, source_auto_position = 1, require_row_format = 1",
-                (source.port,),
-            )
-            await replica.sessions.rows("start replica")
-            yield source, replica
-
-
-@pytest_asyncio.fixture(loop_scope="module")
-async def source(servers):
-    source, replica = servers
-    await source.run("drop database if exists d", "create database d", "drop user if exists u, v, r")
-    yield source
-    [(done,)] = await source.sessions.rows("select @@gtid_executed")
-    assert await replica.sessions.rows("select wait_for_executed_gtid_set(%s, %s)", (done, PATIENCE_S / 3)) == [(0,)]
-    tables = await source.sessions.rows("show tables in d")
-    for query in (*STATE, *(f"checksum table d.`{name}`" for (name,) in tables)):
-        assert await replica.sessions.rows(query) == await source.sessions.rows(query)
 
 
 async def succeed(source, *statements, **login):
@@ -205,7 +149,7 @@ async def test_a_variable_may_be_set_to_the_value_in_force(source):
     )  # fmt: skip
     others = [
         "set binlog_format = statement", "set global binlog_format = row", "set binlog_format = row, sql_log_bin = 0",
-        "set binlog_format = row; do 1", "set sql_log_bin = 1 - 1", "set innodb_strict_mode = 0",
+        "set binlog_format = row; do 1", "set sql_log_bin = 1 - 1", "set global innodb_strict_mode = 0",
     ]  # fmt: skip
     assert codes(await source.run(*others, client_flag=CLIENT.MULTI_STATEMENTS)) == [1227] * len(others)
     assert await succeed(source, "set @binlog_format = 'row'", "select @binlog_format") == [("row",)]
@@ -221,6 +165,16 @@ async def test_a_table_without_a_key_gets_one_and_its_upsert_is_replayed(source)
         "create table copied select * from stock", "select * from copied",
     )  # fmt: skip
     assert (rows, await read_key(source, "stock"), await read_key(source, "copied")) == ([(1, 3)], *[["my_row_id"]] * 2)
+
+
+async def test_the_logged_definition_has_all_options_and_quotes_all_names(source):
+    settings = await succeed(
+        source, "set sql_mode = 'ANSI,TRADITIONAL', sql_quote_show_create = 0", "set @before = @@sql_mode",
+        'create table t ("1e1" varchar(20)) character set latin1', "insert into t values ('café noir')",
+        "create table copied character set latin1 select * from t",
+        "select @@sql_mode = @before, @@sql_quote_show_create",
+    )  # fmt: skip
+    assert (settings, await read_key(source, "t")) == ([(1, 0)], ["my_row_id"])
 
 
 async def test_a_program_that_reads_the_schema_finds_its_own_definition(source):
@@ -327,6 +281,9 @@ async def test_within_a_batch_the_refusal_has_a_remedy_that_works(source):
         ("do 0", "(a int) partition by hash (a)"),
         ("do 0", "(a int auto_increment, key (a))"),
         ("do 0", "(my_row_id int)"),
+        ("do 0", "(a int not null unique)"),
+        ("do 0", "(a int not null, b char(2) not null, constraint c unique key k (`a`, b desc))"),
+        ("do 0", "(f float default 1234567)"),
         ("do 0", "(e enum('😀', '😁'))"),
         ("do 0", "(e set(0xF09F9880) default 0xF09F9880)"),
         ("set names latin1", "(e enum('é') default 'é')"),

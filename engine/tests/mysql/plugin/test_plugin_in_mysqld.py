@@ -17,7 +17,7 @@ import pytest_asyncio
 from borealis_engine.contract.audit import AuditRules, LogEvent, LogExport, RecordKind
 from borealis_engine.contract.logins import IdentityKind
 from borealis_engine.engines.mysql.binaries import MysqlBinaries
-from borealis_engine.engines.mysql.plugin.host import PluginHost, answer_token_checks
+from borealis_engine.engines.mysql.plugin.host import ClusterTerms, PluginHost, answer_token_checks
 from borealis_engine.engines.mysql.sql.session import Sessions
 from borealis_engine.instance.logins.attempts import Identity, LoginAttempt, Refusal
 from borealis_engine.instance.sql_engine.setup import Admission, InstanceSetup, LocalSettings
@@ -38,6 +38,7 @@ PLAIN = (
     "--innodb-doublewrite=OFF", "--innodb-use-native-aio=OFF", "--innodb-redo-log-capacity=8M", "--sync-binlog=0",
     "--innodb-flush-log-at-trx-commit=0", "--innodb-buffer-pool-size=16M", "--skip-name-resolve",
 )  # fmt: skip
+TRIGGER = "create trigger `{0}` after delete on `{0}` for each row do 0"  # the agent cannot reorder such a table
 ACCOUNTS = """
 create user borealis_admin@localhost; grant all on *.* to borealis_admin@localhost with grant option;
 create user app identified by 'pw', watched identified by 'pw'; grant all on *.* to app, watched with grant option;
@@ -66,6 +67,7 @@ class Server:
     sessions: Sessions
     sink: Sink
     port: int
+    earlier_pods: list[str]  # that the cluster is taken to have
 
     def connect(self, user="app", password="pw", *, tls=True, **options):
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -139,7 +141,8 @@ async def serving(binaries: MysqlBinaries, data: Path, number: int, **more) -> A
         except ServerDied:
             return False
 
-    async with host.serve():
+    earlier_pods = []
+    async with host.serve(ClusterTerms(adjusts_appliers=lambda: not earlier_pods)):
         process = await asyncio.create_subprocess_exec(
             binaries.path("mysqld"), *PLAIN, *(f"--{name}={value}" for name, value in options.items()),
             env={**os.environ, **host.environment}, pass_fds=alias_descriptors(),
@@ -147,7 +150,7 @@ async def serving(binaries: MysqlBinaries, data: Path, number: int, **more) -> A
         try:
             await eventually(is_up, seconds=PATIENCE_S)
             await host.require_loaded()
-            yield Server(host, sessions, sink, port)
+            yield Server(host, sessions, sink, port, earlier_pods)
         finally:
             await sessions.aclose()
             if process.returncode is None:
@@ -181,7 +184,7 @@ async def database(source, request):
         f"create database `{name}`", f"use `{name}`",
         "create table keyed (k int primary key, v int, ts timestamp null)",
         "insert into keyed (k, v) values (1, null), (2, 7)", "create table bare select v from keyed",
-        "create table vacant like bare",
+        "create table vacant like bare", TRIGGER.format("bare"), TRIGGER.format("vacant"),
     )  # fmt: skip
     assert not any(done)
     return name
@@ -210,7 +213,6 @@ async def test_each_cause_is_refused(source, database):
         NUMBERING: "no primary key",
         "alter table bare modify v int auto_increment unique": "no primary key",
         "alter table counted modify k int, add id serial": "counter of the column k",
-        "alter table keyed drop primary key, add id int auto_increment key": "ALGORITHM = COPY",
         "alter table keyed add c int default (connection_id())": "CONNECTION_ID()",
         "alter table keyed add c date as (date(ts)) stored": "time zone",
         "alter table counted modify d timestamp": "a present column or check",
@@ -246,7 +248,7 @@ async def test_no_disguise_helps(source, database):
     ]  # fmt: skip
     done = await source.run(*plain, database=database)
     assert [refused(each) for each in done] == [True, True, *[False, True] * 4], done
-    await source.run("create table `表` select * from bare", database=database)
+    await source.run("create table `表` select * from bare", TRIGGER.format("表"), database=database)
     in_sjis = "alter table `表` add id int comment '表' auto_increment key".encode(
         "sjis"
     )  # its second byte is a backslash

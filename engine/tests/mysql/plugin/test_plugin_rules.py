@@ -29,7 +29,9 @@ def explain(statement, present=BARE):
     if table := parse_table(code, "db"):
         present = present if table.exists else []
         found += [refusals.explain_expressions(table), refusals.explain_zone(table, present, [])]
-        found += [refusals.explain_numbering(table, present, 0)]
+        if refusals.numbers_rows(table, present):
+            found += [refusals.explain_numbering(table, present, has_set_insert_id=False, is_pinned=False)]
+            found += [] if any(each.in_key for each in present) else [refusals.explain_unknown_order("is large")]
     return "".join(found)
 
 
@@ -65,7 +67,7 @@ def test_what_is_refused(statement, present, words):
 @pytest.mark.parametrize(
     ("statement", "present"),
     [
-        ("alter table t add id int auto_increment unique key", KEYED),
+        ("alter table t add id int auto_increment unique key, algorithm = copy", KEYED),
         ("alter table t algorithm = copy, drop primary key, add id int auto_increment primary key", KEYED),
         ("alter table t drop primary key, modify v int auto_increment primary key", KEYED),
         ("alter table t modify column `K` bigint unsigned not null auto_increment, auto_increment = 7", COUNTED),
@@ -117,10 +119,11 @@ def test_passwords_are_hidden_and_code_is_not(statement, shown):
 def test_without_an_audit_log_the_plugin_has_no_duty_for_ordinary_statements():
     assert {name for name, duty in plan_duties(None).items() if duty} == {
         "alter_table", "create_table", "create_event", "alter_event", "set_option", "revoke", "revoke_all",
-        "set_password", "flush", "analyze", "optimize", "repair",
+        "set_password", "flush", "analyze", "optimize", "repair", "create_index", "rename_table", "grant", "xa_prepare",
+        "savepoint", "rollback_to_savepoint", "update_multi", "show_processlist",
     }  # fmt: skip
     duties = plan_duties(AuditRules(classes=("role", "misc"), retention_days=1))
-    assert (duties["select"], duties["grant"], duties["*"]) == (0, Duty.RECORDED, Duty.RECORDED_FOR_ROLES)
+    assert (duties["select"], duties["drop_user"], duties["*"]) == (0, Duty.RECORDED, Duty.RECORDED_FOR_ROLES)
 
 
 def test_frames_are_found_wherever_a_read_ends():

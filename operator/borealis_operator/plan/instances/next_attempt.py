@@ -20,7 +20,7 @@ from borealis_operator.plan.lifecycle.failing_writers import (
     find_failing_writers,
     list_failures,
 )
-from borealis_operator.plan.lifecycle.readers import is_sound_candidate
+from borealis_operator.plan.lifecycle.readers import has_diverged, is_sound_candidate
 
 RETURN_S: Final = 30.0  # how long after the back-off a retry waits for the failed instance to return
 FORMER_S: Final = 8.0  # how long after a failed promotion a retry waits for the former writer to become a reader
@@ -44,6 +44,8 @@ def choose_next_attempt(facts: Facts, ranked: Sequence[Pod]) -> NextAttempt | No
     failing = find_failing_writers(facts)
     if failing is None or failing.last.served:
         return _choose_lost_writer(facts, readers)
+    if has_diverged(failing.pod):  # it has declined in favour of a sound reader, and accepts if it is asked again
+        return None
     age = abs(facts.now - failing.last.at)  # with a clock that is far off, nothing waits
     if age < failing.last.pause_s:
         return NextAttempt(pod=None, reason=f"the next attempt follows after {failing.last.pause_s:.0f} s")

@@ -31,6 +31,7 @@ class Kind(IntEnum):
     PADDING = 0x80
     CHECK = 0x81  # the writer has taken a snapshot here; see `log.comparison`
     CHECKSUMS = 0x82  # the table checksums that the writer computed in that snapshot
+    PROOF = 0x83  # digests of the definitions that tables have here; see `log.proofs`
 
 
 SKIPPABLE: Final = 0x80

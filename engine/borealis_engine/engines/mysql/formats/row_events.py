@@ -14,6 +14,7 @@ XID = 16
 TABLE_MAP = 19
 ROWS_QUERY = 29
 XA_PREPARE = 38
+REORDERING: Final = b"SAVEPOINT `borealis reordering`"  # ends a transaction that has inserted all that it has deleted
 _QUERY: Final = struct.Struct("<19x8xBxxH")  # sizes of the database's name and of the status variables
 _XA_PREPARE: Final = struct.Struct("<19x?iII")  # one phase, format, sizes of the two parts of the id
 _ROWS: Final = struct.Struct("<19x6sHH")  # table ID, flags, size of the extra data including this size field

@@ -19,6 +19,7 @@ from typing import Final
 
 from borealis_engine.engines.mysql.formats.records import Kind
 from borealis_engine.engines.mysql.log.gate import Gate
+from borealis_engine.engines.mysql.log.proofs import check_proof
 from borealis_engine.engines.mysql.sql.checksums import DEFINITIONS, SNAPSHOT, Table, checksum_tables, list_tables
 from borealis_engine.engines.mysql.sql.session import Session, Sessions
 from borealis_engine.service.host.errors import ServerDied, StatementFailed
@@ -141,12 +142,13 @@ class ReplicaComparison:
         self._sessions = sessions
         self._is_affordable = is_affordable
         self._differing = set[Table]()
+        self._misdefined = set[Table]()  # never cleared: the rows may stay wrong under a later, equal definition
         self._checks: deque[tuple[str, asyncio.Future[dict[Table, int]], asyncio.Task[None]]] = deque()
 
     @property
     def differing(self) -> tuple[str, ...]:
-        """Return the names of the first few tables whose checksums differed from the writer's when last compared."""
-        return tuple(map(str, sorted(self._differing)[:NAMED]))
+        """Return the names of the first few tables whose rows or definitions differ from the writer's."""
+        return tuple(map(str, sorted(self._differing | self._misdefined)[:NAMED]))
 
     async def begin(self, body: bytes, count_statements: Callable[[], int]) -> None:
         """Start checksumming the tables that the writer's CHECK log record names, in a snapshot taken now.
@@ -173,6 +175,12 @@ class ReplicaComparison:
         for name, theirs, _ in self._checks:
             if name == record["check"] and not theirs.done():
                 theirs.set_result({Table(database, table): value for database, table, value in record["checksums"]})
+
+    async def check_definitions(self, body: bytes) -> None:
+        """Compare definitions with a PROOF record. All log before that record must be applied, and none after it."""
+        for table in await check_proof(self._sessions, body):
+            log.error("the definition of %s on this replica differs from the writer's", table)
+            self._misdefined.add(table)
 
     async def aclose(self) -> None:
         """Cancel the running checks."""

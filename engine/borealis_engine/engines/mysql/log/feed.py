@@ -30,6 +30,7 @@ from borealis_engine.volume.client.log.record_stream import RecordStream
 from borealis_engine.volume.core.history import timeline_of
 from borealis_engine.volume.transport.tasks import start_task, stop_tasks
 
+LOOK_S: Final = 1.0
 BACKTRACKED: Final = "a backtrack has taken the database to another point"
 
 
@@ -61,6 +62,7 @@ class BinlogFeed:
         self._version = version
         self._window = window
         self._parser = RecordParser(start)
+        self._handled = start  # the end of the last record that was buffered or checked
         self._own_binlog = b""  # the first bytes of the replica's own binlog
         self._channel: DumpChannel | None = None  # None while it is closed
         self._pump: asyncio.Task[None] | None = None
@@ -75,6 +77,11 @@ class BinlogFeed:
     def connected(self) -> bool:
         """Return whether mysqld is connected."""
         return self._channel is not None
+
+    @property
+    def differing(self) -> tuple[str, ...]:
+        """Return the first few tables that are known to differ from the writer's."""
+        return self.comparison.differing if self.comparison else ()
 
     @property
     def description(self) -> bytes:
@@ -92,11 +99,14 @@ class BinlogFeed:
     async def interrupted(self) -> AsyncIterator[None]:
         """Wait until mysqld has applied everything sent, and stop replication while the context is active.
 
-        Raise TimeoutError if the applier has stopped, or waits for a lock.
+        Raise TimeoutError if the applier has stopped or waits for a lock, or if the server turns out to have diverged.
         """
-        async with self._between:
+        differing = self.differing
+        async with self._between_records():
             if not await self._apply_all():
                 raise TimeoutError(self.applier.error)
+            if self.differing and not differing:
+                raise TimeoutError(f"{self.differing[0]} differs from the writer's")
             try:
                 await self._disconnect()
                 yield
@@ -114,6 +124,21 @@ class BinlogFeed:
         await self.applier.aclose()
         if self._channel is not None:
             self._channel.abort()
+
+    @asynccontextmanager
+    async def _between_records(self) -> AsyncIterator[None]:
+        """Pause the pump. Raise TimeoutError if it waits at a proof for an applier that has stopped."""
+        while True:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(LOOK_S):
+                    await self._between.acquire()
+                break
+            if self.applier.error:
+                raise TimeoutError(self.applier.error)
+        try:
+            yield
+        finally:
+            self._between.release()
 
     async def _apply_all(self) -> bool:
         """Wait until mysqld has applied all transactions sent to it, and return True.
@@ -180,22 +205,22 @@ class BinlogFeed:
                 await self._await_window()
 
     async def _await_window(self) -> None:
-        """Wait until mysqld has applied enough of its relay log for more events to be sent.
+        """Wait until mysqld has applied enough of its relay log for more events to be sent."""
+        marks = self.applier.marks
+        end = Lsn(marks.sent - self._window)
+        if marks.applied < end:
+            await self._hold_until(end)
+        elif self.records.durable - marks.applied <= self._window:
+            self.records.needed_from = Lsn(0)
 
-        Meanwhile, ask the volume to retain the log that this replica has not applied yet.
-        """
-        applier = self.applier
-        records = self.records
-        end = Lsn(applier.marks.sent - self._window)
-        if applier.marks.applied < end:
-            records.needed_from = applier.marks.applied
-            records.is_held = True
-            try:
-                await applier.await_applied(end)
-            finally:
-                records.is_held = False
-        elif records.durable - applier.marks.applied <= self._window:
-            records.needed_from = Lsn(0)
+    async def _hold_until(self, end: Lsn) -> None:
+        """Wait until the log up to `end` is applied. Meanwhile, ask the volume to retain the unapplied log."""
+        self.records.needed_from = self.applier.marks.applied
+        self.records.is_held = True
+        try:
+            await self.applier.await_applied(end)
+        finally:
+            self.records.is_held = False
 
     async def _send(self, data: bytes) -> None:
         if self.records.gone:
@@ -207,14 +232,14 @@ class BinlogFeed:
                 self._add_events(part)
             else:
                 await self._handle_control_record(part)
+            self._handled = part.end or self._handled
         await self._flush()
 
     async def _flush(self) -> None:
         """Send the buffered events. Their position is recorded first, since mysqld may apply them during the call."""
         marks = self.applier.marks
-        end = self._parser.end
-        if end is not None and end > marks.sent:
-            marks.note_sent(end, self._unmarked)
+        if self._handled > marks.sent:
+            marks.note_sent(self._handled, self._unmarked)
             self._unmarked = None
         self.received = self._parser.fed
         await self._require_channel().flush()
@@ -252,16 +277,22 @@ class BinlogFeed:
             raise LogGone(BACKTRACKED)
         if part.kind < SKIPPABLE:
             raise LogMalformed(f"the log has a record of kind {part.kind}, which only a later release knows")
-        if self.comparison is None or part.kind not in (Kind.CHECK, Kind.CHECKSUMS):
+        if self.comparison is None or part.kind not in (Kind.CHECK, Kind.CHECKSUMS, Kind.PROOF):
             return
         assert self._head is not None
         self._head += part.data
-        if part.end is not None and part.kind == Kind.CHECKSUMS:
-            self.comparison.note_checksums(bytes(self._head))
-        elif part.end is not None:
-            await self._flush()
-            if await self._apply_all():
-                await self.comparison.begin(bytes(self._head), lambda: self._statements)
+        if part.end is None:
+            return
+        body = bytes(self._head)
+        if part.kind == Kind.CHECKSUMS:
+            self.comparison.note_checksums(body)
+            return
+        await self._flush()
+        if part.kind == Kind.PROOF:
+            await self._hold_until(self._handled)
+            await self.comparison.check_definitions(body)
+        elif await self._apply_all():
+            await self.comparison.begin(body, lambda: self._statements)
 
     def _require_channel(self) -> DumpChannel:
         if self._channel is None:

@@ -13,6 +13,7 @@ from borealis_engine.contract.volume import Epoch, Lsn, format_lsn
 from borealis_engine.engines.mysql.log.binlog_tail import BinlogTail
 from borealis_engine.engines.mysql.log.feed import BinlogFeed
 from borealis_engine.engines.mysql.log.gate import Gate
+from borealis_engine.engines.mysql.log.proofs import publish_proof
 from borealis_engine.engines.mysql.rules import MysqlRules
 from borealis_engine.engines.mysql.sql.blockers import unblocked
 from borealis_engine.engines.mysql.sql.session import Sessions
@@ -35,6 +36,7 @@ class MysqlPromotion:
     ) -> None:
         self.begun = False  # replication has ended; never reset
         self._gate: Gate | None = None  # None until `connect_writer`
+        self._has_declined = False  # a promotion, because this replica has diverged
         self._sessions = sessions
         self._feed = feed
         self._variables = variables
@@ -59,8 +61,17 @@ class MysqlPromotion:
         """
         return self._gate.answered if self._gate else self._feed.applier.marks.applied
 
+    async def prove_definitions(self, client: int) -> None:
+        """On the writer, log the definitions of the tables that the DDL of the session `client` has locked."""
+        if self._gate is not None and self._variables.compare_s:
+            await publish_proof(self._sessions, self._gate, client)
+
     async def replay_to(self, end: Lsn) -> None:
-        """Wait until the log is applied up to `end`. Client sessions that block replay are terminated."""
+        """Wait until the log is applied up to `end`. Client sessions that block replay are terminated.
+
+        Raise PromotionFailed the first time if this replica has diverged, which the operator may not have known when it
+        chose the replica. It chooses the same one again only if no sound one exists.
+        """
         feed = self._feed
         records = self._feed.records
         applier = self._feed.applier
@@ -78,6 +89,9 @@ class MysqlPromotion:
                 raise PromotionFailed(f"replay stands at {format_lsn(applied)}, below the log's end {format_lsn(end)}")
             await (applier.wait_a_little(end) if applied < applier.marks.sent else asyncio.sleep(POLL_S))
         self._require_at(end)
+        if feed.differing and not self._has_declined:
+            self._has_declined = True
+            raise PromotionFailed(f"this replica differs from the writer in {', '.join(feed.differing)}")
 
     async def stay_replica(self) -> None:
         """Abandon the promotion: client sessions may delay replay again."""

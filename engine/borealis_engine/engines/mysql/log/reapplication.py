@@ -7,14 +7,17 @@ Invariant: a transaction commits only if each of its rows has the outcome that i
 lenient replay, which the user must request: it commits anyway, and records the differing rows in a table.
 """
 
+import asyncio
 import base64
 import re
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Final
 
 from borealis_engine.contract.status import Leniency
 from borealis_engine.engines.mysql.formats.binlog import Gtid
+from borealis_engine.engines.mysql.formats.query_context import read_context
 from borealis_engine.engines.mysql.formats.row_events import (
     QUERY,
     ROWS_QUERY,
@@ -33,6 +36,7 @@ from borealis_engine.engines.mysql.sql.session import MysqlRefusal, Session
 
 NOT_FOUND = 1032
 DUPLICATE = 1062
+LONGEST: Final = 700 << 10  # bytes of rows in one statement; in base64 they fit the lowest max_allowed_packet
 SHOWN: Final = 200  # characters of a statement in a description
 _CONTROL: Final = re.compile(
     rb"(BEGIN|COMMIT|ROLLBACK)$|(SAVEPOINT|ROLLBACK TO|XA START|XA END|XA PREPARE) |XA .* PHASE$"
@@ -75,6 +79,7 @@ class Reapplication:
                 await self._apply(Rows.parse(event))
             elif event[4] in (QUERY, XID, XA_PREPARE) and _CONTROL.match(statement := read_statement(event)):
                 if self._leniency is not Leniency.SKIP:
+                    await self._adopt_settings(event)
                     await self._session.rows(statement.decode())
             elif event[4] != ROWS_QUERY:
                 await self._leave_out(event)
@@ -84,6 +89,14 @@ class Reapplication:
                 return
         await self._session.rows("begin")  # an empty transaction consumes the GTID
         await self._session.rows("commit")
+
+    async def _adopt_settings(self, event: bytes) -> None:
+        """Take the settings under which the writer has quoted names and computed generated columns."""
+        if event[4] == QUERY:
+            context = read_context(event)
+            await self._session.rows(
+                "set sql_mode = %s, time_zone = %s", (context.sql_mode, context.time_zone or "+00:00")
+            )
 
     async def _leave_out(self, event: bytes) -> None:
         """Skip a statement that cannot be applied row by row: DDL, or the end of a prepared XA transaction.
@@ -102,15 +115,28 @@ class Reapplication:
         if self._leniency is Leniency.SKIP:
             self._doubts.add_rows(self._gtid, table, rows, "skipped")
             return
-        if refusal := await self._try(table, rows):
-            try:
-                singles = list(rows.split(table.read_columns()))
-            except RowsUnreadable:
+        try:
+            singles = await asyncio.to_thread(list, rows.split(table.read_columns()))
+        except RowsUnreadable:
+            if refusal := await self._try(table, rows):
                 self._give_up(table, rows, refusal)
                 return
-            for row in singles:
-                await self._apply_row(table, row)
+        else:
+            await self._apply_in_halves(table, singles or [rows])
         self._has_deleted |= rows.change is RowChange.DELETE
+
+    async def _apply_in_halves(self, table: TableMap, singles: Sequence[Rows]) -> None:
+        """Apply as many rows at once as succeed together, because each event may cost a scan of the table."""
+        if len(singles) == 1:
+            await self._apply_row(table, singles[0])
+            return
+        rows = replace(singles[0], images=b"".join(each.images for each in singles))
+        if len(rows.images) <= LONGEST and await self._try(table, rows) is None:
+            self._has_deleted |= rows.change is RowChange.DELETE
+            return
+        middle = len(singles) // 2
+        await self._apply_in_halves(table, singles[:middle])
+        await self._apply_in_halves(table, singles[middle:])
 
     async def _apply_row(self, table: TableMap, row: Rows) -> None:
         if (refusal := await self._try(table, row)) is None:

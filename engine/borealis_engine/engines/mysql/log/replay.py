@@ -26,7 +26,7 @@ async def observe_replay(
             effort=await _measure(sessions, process) if measure else None,
             repeated_s=applier.worked_s,
             error=applier.error,
-            differing=comparison.differing if comparison else (),
+            differing=feed.differing,
             compared_at=comparison.compared_at if comparison else 0,
         )
 

@@ -4,10 +4,11 @@ The plugin refuses statements that would make replicas diverge, accepts tokens i
 for the audit log. The C code forwards these to the agent; the rules are in Python. The plugin also lets ordinary client
 programs run without administrator privileges. Each source file may import only the files listed after the next `>`:
 
-    C:      plugin > statements | rewrites | logins > questions | privileges > adjustments | session
-            > channel | words > server > mysqld
-    Python: host > gatekeeper | collector | tokens > refusals | keys | logged_text | records
-            > definitions | commands | passwords > lexer | frames
+    C:      plugin > statements | rewrites | logins > writes > questions | privileges > adjustments | session
+            > innodb | channel | words > server > mysqld
+    Python: host > gatekeeper | collector | tokens > vetting | edits > row_order | selections | transactions
+            > present | refusals | keys | grants | logged_text | records
+            > definitions | questions | commands | passwords > lexer | frames
 """
 
 from pathlib import Path

@@ -2,41 +2,74 @@
 
 #include <string.h>
 
+#include "innodb.h"
 #include "words.h"
 
-enum { MODE_CHANGED = 1, KEY_CHANGED = 2, CHANGE_BITS = 2 };
-
-static struct variable *sql_mode, *generates_key;
-/* A stack, with the innermost statement in the lowest bits: CREATE TABLE ... SELECT may call a function that creates a
-   temporary table. */
-static __thread unsigned long long changes;
+static struct variable *sql_mode, *time_zone, *generates_key, *quotes_names;
+/* The values before the outermost statement: CREATE TABLE ... SELECT may call a function that creates a temporary table. */
+static __thread struct {
+  bool is_filled, generates_key, quotes_names;
+  unsigned long long sql_mode;
+} saved;
+static __thread bool owes_options;
 
 static struct variable *find(const char *name) { return mysqld_variable(name, strlen(name)); }
 
 bool find_variables(void) {
-  return (sql_mode = find("sql_mode")) && (generates_key = find("sql_generate_invisible_primary_key"));
+  sql_mode = find("sql_mode");
+  time_zone = find("time_zone");
+  generates_key = find("sql_generate_invisible_primary_key");
+  quotes_names = find("sql_quote_show_create");
+  return sql_mode && time_zone && generates_key && quotes_names;
 }
 
 unsigned long long read_sql_mode(struct thread *thread) {
   return *(unsigned long long *)mysqld_session_value(sql_mode, thread);
 }
 
+const void *log_time_zone(struct thread *thread) { return mysqld_show_value(time_zone, thread, SESSION_VALUE, 0, NULL); }
+
 /* Other engines are still refused: InnoDB is no substitute for BLACKHOLE, FEDERATED or MERGE. */
 static bool names_replaceable_engine(struct text query) {
   return mentions(query, "\nmyisam\nmemory\nheap\n") && !mentions(query, "\nmrg_myisam\n");
 }
 
+static bool may_number_rows(struct text query) { return mentions(query, "\nauto_increment\nserial\n"); }
+
 void adjust_session(struct thread *thread, struct text query, bool keyless) {
   unsigned long long *mode = mysqld_session_value(sql_mode, thread);
+  unsigned long long *options = mysqld_session_value(quotes_names, thread);
   bool *generates = mysqld_session_value(generates_key, thread);
-  changes <<= CHANGE_BITS;
-  if (*mode & NO_ENGINE_SUBSTITUTION && names_replaceable_engine(query))
-    *mode &= ~(unsigned long long)NO_ENGINE_SUBSTITUTION, changes |= MODE_CHANGED;
-  if (keyless && *generates) *generates = false, changes |= KEY_CHANGED;
+  if (!saved.is_filled) {
+    saved.is_filled = true;
+    saved.sql_mode = *mode;
+    saved.quotes_names = *options & QUOTE_SHOW_CREATE;
+    saved.generates_key = *generates;
+  }
+  if (names_replaceable_engine(query)) *mode &= ~(unsigned long long)NO_ENGINE_SUBSTITUTION;
+  *mode &= ~(unsigned long long)ANSI; /* the modes that it stands for have their own bits */
+  *options |= QUOTE_SHOW_CREATE;
+  if (keyless) *generates = false;
+  if (may_number_rows(query)) pin_numbering(thread);
 }
 
-void restore_session(struct thread *thread) {
-  if (changes & MODE_CHANGED) *(unsigned long long *)mysqld_session_value(sql_mode, thread) |= NO_ENGINE_SUBSTITUTION;
-  if (changes & KEY_CHANGED) *(bool *)mysqld_session_value(generates_key, thread) = true;
-  changes >>= CHANGE_BITS;
+void restore_session(struct thread *thread, bool was_adjusted) {
+  unpin_numbering(thread);
+  if (!saved.is_filled) return;
+  saved.is_filled = false;
+  /* Otherwise the saved mode was that of a stored program, and mysqld has restored the caller's. */
+  if (was_adjusted) *(unsigned long long *)mysqld_session_value(sql_mode, thread) = saved.sql_mode;
+  owes_options = !saved.quotes_names;
+  *(bool *)mysqld_session_value(generates_key, thread) = saved.generates_key;
+}
+
+void restore_options(struct thread *thread) {
+  if (!owes_options) return;
+  owes_options = false;
+  *(unsigned long long *)mysqld_session_value(quotes_names, thread) &= ~(unsigned long long)QUOTE_SHOW_CREATE;
+}
+
+void adjust_applier(struct thread *thread, struct text query) {
+  *innodb_strict_mode(thread) = false;
+  if (may_number_rows(query)) pin_numbering(thread);
 }

@@ -26,6 +26,7 @@ _COMMANDS: Final = {  # mysqld's names for them, by class; all others are `misc`
 }
 CLASSES: Final[Mapping[str, str]] = {name: kind for kind, names in _COMMANDS.items() for name in names.split()}
 MAINTENANCE: Final = ("analyze", "flush", "optimize", "repair")  # a reader runs them, and would log them
+SAVEPOINTS: Final = ("savepoint", "rollback_to_savepoint")
 JOINING: Final = ("delete_multi", "update_multi")  # they read without a subquery
 MAY_READ: Final = (*_COMMANDS["write"].split(), "call", "create_table", "do", "set_option")  # by a subquery
 _TITLES: Final = {
@@ -47,6 +48,10 @@ class Duty(IntFlag):
     UNRESTRICTED = 64  # suspend the session's partial revokes: see privileges.h
     ADJUSTED = 128  # change the session's variables: see adjustments.h
     UNLOGGED_ON_READER = 256  # refuse it on a reader if it would be binlogged, as in a stored procedure: see rewrites.h
+    DEFINES = 512  # report its end, so that replicas can check the new definitions: see `log.proofs`
+    LOGS_SETTINGS = 1024  # its event changes the sql_mode of a replica's transaction: see writes.h
+    WRITES_JOINED = 2048  # mysqld may report a table that it writes as one that it reads
+    LISTS_THREADS = 4096  # relabel the applier's threads
 
 
 def name_command(command: str) -> str:
@@ -57,16 +62,23 @@ def name_command(command: str) -> str:
 def plan_duties(rules: AuditRules | None) -> dict[str, Duty]:
     """Return the plugin's actions for each statement type. The entry OTHERS covers all types that are not listed."""
     classes = rules.classes if rules else ()
-    duties = dict.fromkeys((*CLASSES, "set_option", *MAINTENANCE, OTHERS), Duty(0))
+    named = (*CLASSES, *MAINTENANCE, *SAVEPOINTS, "set_option", "show_processlist", "xa_prepare")
+    duties = dict.fromkeys((*named, OTHERS), Duty(0))
     for command in duties:
         if (kind := CLASSES.get(command, "misc")) in classes:
             duties[command] |= Duty.RECORDED if kind in FOR_ALL_ROLES else Duty.RECORDED_FOR_ROLES
         if "read" in classes and command in MAY_READ:
             duties[command] |= Duty.RECORDED_FOR_ROLES if command in JOINING else Duty.RECORDED_IF_READING
-    for command in ("alter_table", "create_event", "alter_event"):
+    for command in ("alter_table", "create_index", "create_event", "alter_event", "grant", "xa_prepare"):
         duties[command] |= Duty.VETTED
     for command in ("revoke", "revoke_all", "set_password"):
         duties[command] |= Duty.UNRESTRICTED
+    for command in ("alter_table", "create_index", "create_table", "rename_table"):
+        duties[command] |= Duty.DEFINES
+    for command in SAVEPOINTS:
+        duties[command] |= Duty.LOGS_SETTINGS
+    duties["update_multi"] |= Duty.WRITES_JOINED
+    duties["show_processlist"] |= Duty.LISTS_THREADS
     duties["alter_table"] |= Duty.ADJUSTED
     duties["create_table"] |= Duty.VETTED_IF_PERMANENT | Duty.ADJUSTED
     duties["set_option"] |= Duty.VETTED_IF_SETTING

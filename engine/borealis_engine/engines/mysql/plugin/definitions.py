@@ -27,6 +27,8 @@ class Column:
     type: str
     numbered: bool  # AUTO_INCREMENT
     primary: bool  # its definition makes it the primary key
+    unique: bool
+    required: bool  # NOT NULL
     default: Code  # an expression in parentheses
     stored: Code  # the expression of a stored generated column
 
@@ -40,6 +42,8 @@ class PresentColumn:
     numbered: bool
     in_key: bool  # part of the clustered index
     invisible: bool = False
+    expression: str = ""  # of a generated column
+    stored: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,10 +55,10 @@ class TableDefinition:
     exists: bool  # the statement is ALTER TABLE
     columns: Sequence[Column]
     checks: Sequence[Code]
+    unique_keys: Sequence[Code]  # the parts of each UNIQUE constraint of CREATE TABLE
     names: frozenset[str]  # all possible identifiers after the table's name, in lower case
     name_end: int  # the number of tokens up to the end of the table's name
     names_key: bool  # it adds or drops a primary key
-    may_change_key: bool  # it drops something, or names a primary key
     copies: bool  # ALGORITHM = COPY
     sets_counter: bool  # AUTO_INCREMENT = n
     partitioned: bool  # PARTITION BY
@@ -90,13 +94,13 @@ def parse_table(code: Code, selected: str) -> TableDefinition | None:
         names=frozenset(each.name.lower() for each in rest if each.kind is not TokenKind.SIGN and each.text[0] != "'"),
         name_end=len(code) - len(rest),
         names_key=names_key,
-        may_change_key=names_key or any(each.key == "drop" for each in rest),
         sets_counter=any(
             key == "auto_increment" and (then == "=" or then.isdecimal()) for key, then in pairwise(outer)
         ),
         partitioned=("partition", "by") in pairwise(outer),
         selects=not exists and any(each.key in ("select", "table") for each in rest),
         like=None if exists else _find_model(enclosed(rest, 0) or rest, selected),
+        unique_keys=() if exists else list(_find_unique_keys(enclosed(rest, 0))),
         checks=[enclosed(rest, at + 1) for at, token in enumerate(rest) if token.key == "check"],
     )
 
@@ -117,6 +121,13 @@ def enclosed(code: Code, at: int) -> Code:
     if at >= len(code) or code[at].key != "(":
         return ()
     return list(takewhile(lambda token: token.depth > code[at].depth, map(code.__getitem__, range(at + 1, len(code)))))
+
+
+def _find_unique_keys(definitions: Code) -> Iterator[Code]:
+    for each in split_list(definitions):
+        head = [token.key for token in takewhile(lambda token: token.key != "(", each)]
+        if "unique" in head and head[0] in _NO_COLUMNS:
+            yield enclosed(each, len(head))
 
 
 def _find_model(code: Code, selected: str) -> tuple[str, str] | None:
@@ -148,6 +159,8 @@ def _parse_column(code: Code, was: str | None) -> Column:
         type=code[1].key,
         numbered="auto_increment" in own or "serial" in own,
         primary="primary" in own or ("key" in own and code[own["key"] - 1].key != "unique"),
+        unique="unique" in own,
+        required="null" in own and code[own["null"] - 1].key == "not",
         default=[token for each in defaults for token in each],
         stored=enclosed(code, own["as"] + 1) if "as" in own and "stored" in own else (),
     )

@@ -5,24 +5,43 @@ A frame is its size and then fields. A field is its size and then its bytes. Siz
 
 import codecs
 import struct
-from collections.abc import Awaitable, Callable
-from typing import Final
+from collections.abc import Awaitable, Callable, Iterable
+from typing import Final, NamedTuple
 
 from pymysql.charset import charset_by_name
 
 SIZE: Final = struct.Struct("=I")
 LONGEST_ANSWER: Final = 511  # bytes; mysqld cuts off the message of an error there
+LONGEST_EDITS: Final = 1023  # bytes; see ANSWER_SIZE in channel.h
+MOST_EDITS: Final = 200  # more cannot fit into an answer
 # An answer is empty, a refusal, or begins with one of these (questions.h)
 KEYLESS: Final = "\x01"  # run the statement without sql_generate_invisible_primary_key
 UNLESS_TEMPORARY: Final = "\x02"  # run it unless the table is temporary whose database and name follow
-SEPARATOR: Final = "\x1f"  # between these two, and between the offset and the text of an insertion
-_MODES: Final = {"ANSI_QUOTES": 1 << 2, "NO_BACKSLASH_ESCAPES": 1 << 20}
+SEPARATOR: Final = "\x1f"  # between these two, and after each edit
+_MODES: Final = {"REAL_AS_FLOAT": 1, "ANSI_QUOTES": 1 << 2, "NO_BACKSLASH_ESCAPES": 1 << 20}
 _CODECS: Final = {"binary": "utf-8", "sjis": "shift_jis", "eucjpms": "euc_jp", "ujis": "euc_jp", "koi8u": "koi8_u"}
+
+
+class Edit(NamedTuple):
+    """Replaces the bytes of a query from the offset `start` up to `end`."""
+
+    start: int
+    end: int
+    text: bytes
+
+
+def render_edits(edits: Iterable[Edit]) -> bytes:
+    """Encode the reply to a question about a query's text. The query stays as it is if the edits do not all fit."""
+    field = b"".join(b"%d %d %s" % edit + SEPARATOR.encode() for edit in edits)
+    return _render_frame(field if len(field) <= LONGEST_EDITS else b"")
 
 
 def render_answer(text: str) -> bytes:
     """Encode the reply to a request from the plugin, truncated to LONGEST_ANSWER bytes."""
-    field = text.encode(errors="replace")[:LONGEST_ANSWER].decode(errors="ignore").encode()
+    return _render_frame(text.encode(errors="replace")[:LONGEST_ANSWER].decode(errors="ignore").encode())
+
+
+def _render_frame(field: bytes) -> bytes:
     return SIZE.pack(SIZE.size + len(field)) + SIZE.pack(len(field)) + field
 
 
@@ -60,7 +79,7 @@ async def read_fields(read_exactly: Callable[[int], Awaitable[bytes]], longest: 
 
 
 def decode_sql_mode(bits: int) -> str:
-    """Return the comma-separated names of the `sql_mode` flags in `bits` that affect tokenization."""
+    """Return the comma-separated names of the `sql_mode` flags in `bits` that affect parsing."""
     return ",".join(name for name, bit in _MODES.items() if bits & bit)
 
 

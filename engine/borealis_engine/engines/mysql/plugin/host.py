@@ -9,7 +9,7 @@ reports     the pipe through which the plugin sends events for the audit log
 import asyncio
 import os
 import socket
-from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from pathlib import Path
 from typing import Final
@@ -22,13 +22,14 @@ from borealis_engine.engines.mysql.plugin.commands import plan_duties
 from borealis_engine.engines.mysql.plugin.gatekeeper import Gatekeeper
 from borealis_engine.engines.mysql.plugin.refusals import GUARDED_VARIABLES
 from borealis_engine.engines.mysql.plugin.tokens import TOKEN_PLUGIN, answer_token_checks, find_barred_roles
+from borealis_engine.engines.mysql.plugin.vetting import ClusterTerms
 from borealis_engine.engines.mysql.sql.session import Sessions
 from borealis_engine.instance.sql_engine.setup import BY_PASSWORD, Admission, InstanceSetup
 from borealis_engine.service.host.errors import BinariesMissing, PlaceUnusable, ServerDied
 
-__all__ = ["PluginHost", "answer_token_checks"]
+__all__ = ["ClusterTerms", "PluginHost", "answer_token_checks"]
 
-NAMES: Final = ("borealis", TOKEN_PLUGIN)  # of the two plugins in the library
+NAMES: Final = ("borealis", "aurora", TOKEN_PLUGIN)  # of the plugins in the library
 OWN_PLUGINS: Final = ("lib/plugin", "lib64/mysql/plugin", "lib/mysql/plugin")  # beside the folder of mysqld
 BACKLOG: Final = 512
 _ACTIVE: Final = (
@@ -86,9 +87,14 @@ class PluginHost:
         self._admission = admission
 
     @asynccontextmanager
-    async def serve(self) -> AsyncIterator[None]:
-        """Serve the plugin's requests and read its reports. mysqld must start and exit within this context."""
-        gatekeeper = Gatekeeper(self._sessions)
+    async def serve(
+        self, terms: ClusterTerms | None = None, on_definition: Callable[[int], Awaitable[None]] | None = None
+    ) -> AsyncIterator[None]:
+        """Serve the plugin's requests and read its reports. mysqld must start and exit within this context.
+
+        The arguments are those of `Gatekeeper`.
+        """
+        gatekeeper = Gatekeeper(self._sessions, terms or ClusterTerms(), on_definition)
         pipe = self._folder / "reports"
         async with AsyncExitStack() as stack:
             with self._using_folder():

@@ -13,8 +13,16 @@ GENERATED: Final = "my_row_id"
 
 
 def can_take_generated_key(table: TableDefinition) -> bool:
-    """Return whether mysqld could add a generated invisible primary key to this new table without an error."""
-    return not (table.partitioned or GENERATED in table.names or any(column.numbered for column in table.columns))
+    """Return whether this new table needs a generated invisible primary key, and mysqld can add it without an error."""
+    if table.partitioned or GENERATED in table.names or any(column.numbered for column in table.columns):
+        return False
+    # InnoDB and replicas use a unique key of whole NOT NULL columns as the primary key
+    required = {column.name for column in table.columns if column.required}
+    unique = [{column.name} for column in table.columns if column.unique]
+    unique += (
+        {token.name.lower() for token in key if token.key not in (",", "asc", "desc")} for key in table.unique_keys
+    )
+    return not any(key <= required for key in unique)
 
 
 def may_displace_generated_key(table: TableDefinition) -> bool:

@@ -5,14 +5,20 @@ utf8mb3 and with backslash escapes, but a replica parses that text with the sess
 """
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from itertools import pairwise, takewhile
 from typing import Final
 
 from borealis_engine.engines.mysql.plugin.definitions import Code, enclosed
-from borealis_engine.engines.mysql.plugin.lexer import TokenKind
+from borealis_engine.engines.mysql.plugin.lexer import Token, TokenKind
 
+FLOAT_DIGITS: Final = 6  # that mysqld prints
+_NUMBER: Final = re.compile(r"\s*[-+]?([0-9.]+)")
+_WIDER_CHARSETS: Final = ("utf8mb4", "utf16", "utf16le", "utf32", "gb18030", "binary")
+_BEFORE_EXPRESSIONS: Final = ("as", "check", "default", "in", "than", "(")
+_OF_EXPRESSIONS: Final = "an expression with a character beyond utf8mb3, such as an emoji"
+_OF_FLOAT: Final = f"a FLOAT column whose default has more than {FLOAT_DIGITS} digits"
 _ESCAPED: Final = re.compile(r"[\\\n\r\x00\x1a]")
 _BEYOND_UTF8MB3: Final = re.compile(r"[\U00010000-\U0010ffff]")
 _BYTES: Final = re.compile(r"0x[0-9a-f]+|0b[01]+|[xb]'.*")
@@ -29,28 +35,41 @@ class SourceColumn:
     type: str  # with the members of an ENUM or a SET
     charset: str
     default: str
+    comment: str
 
 
-def find_garbled(code: Code, charset: str, sql_mode: str, sources: Iterable[SourceColumn] = ()) -> str:
+def find_garbled(
+    statements: Collection[Code], charset: str, sql_mode: str, sources: Iterable[SourceColumn] = ()
+) -> str:
     """Describe the part of a CREATE TABLE that replicas would misread after mysqld has rewritten it for the binlog.
 
-    Return an empty string if there is no such part. `code` is the statement's tokens, and `sources` are the columns
-    that a CREATE TABLE ... SELECT may copy.
+    Return an empty string if there is no such part. The definition comes from `statements`, and from the columns
+    `sources` that a CREATE TABLE ... SELECT may copy.
     """
-    defining = list(takewhile(lambda token: token.key != "from" or token.depth > 0, code))
+    return next(_list_garbled(statements, charset, sql_mode, sources), "")
+
+
+def _list_garbled(
+    statements: Collection[Code], charset: str, sql_mode: str, sources: Iterable[SourceColumn]
+) -> Iterator[str]:
+    defining = [each for code in statements for each in takewhile(lambda it: it.key != "from" or it.depth > 0, code)]
     texts = [token.name for token in defining if token.kind is not TokenKind.SIGN]
-    members = [each for at, token in enumerate(code) if token.key in ("enum", "set") for each in enclosed(code, at + 1)]
+    members = list(_find_enclosed(defining, ("enum", "set")))
     if any(_BEYOND_UTF8MB3.search(token.text) for token in members) or any(_find_bytes(members)):
-        return _OF_MEMBERS
+        yield _OF_MEMBERS
+    declared = [each for code in statements for each in takewhile(lambda it: it.key not in ("select", "with"), code)]
+    if any(_BEYOND_UTF8MB3.search(token.text) for token in _find_enclosed(declared, _BEFORE_EXPRESSIONS)):
+        yield _OF_EXPRESSIONS
+    if any(map(_is_rounded, _find_float_defaults(defining, sql_mode))):
+        yield _OF_FLOAT
     for column in sources:
-        if column.charset in ("utf8mb4", "utf16", "utf16le", "utf32", "gb18030") and "?" in column.type:
-            return _OF_MEMBERS
-        texts += column.name, column.type, column.default
+        if column.charset in _WIDER_CHARSETS and "?" in column.type:
+            yield _OF_MEMBERS
+        texts += column.name, column.type, column.default, column.comment
     if not charset.startswith("utf8") and (not all(map(str.isascii, texts)) or any(_find_bytes(defining))):
-        return f"a name or a string that is not ASCII, in a session with the character set {charset}"
+        yield f"a name or a string that is not ASCII, in a session with the character set {charset}"
     if "NO_BACKSLASH_ESCAPES" in sql_mode and any(map(_ESCAPED.search, texts)):
-        return "a backslash or a line break, in a session with NO_BACKSLASH_ESCAPES"
-    return ""
+        yield "a backslash or a line break, in a session with NO_BACKSLASH_ESCAPES"
 
 
 def explain_selection(garbled: str) -> str:
@@ -69,3 +88,30 @@ def _find_bytes(code: Code) -> Iterator[str]:
     words = (token.key for token in code)
     prefixed = (first.key + second.key for first, second in pairwise(code))
     return filter(_BYTES.fullmatch, (*words, *prefixed))
+
+
+def _find_enclosed(code: Code, keywords: Collection[str]) -> Iterator[Token]:
+    """Yield the tokens in the parentheses that follow one of the `keywords`."""
+    end = 0
+    for at, token in enumerate(code):
+        if at >= end and token.key in keywords and (inner := enclosed(code, at + 1)):
+            end = at + len(inner)
+            yield from inner
+
+
+def _find_float_defaults(code: Code, sql_mode: str) -> Iterator[str]:
+    """Yield the text that follows DEFAULT in the definition of each FLOAT column."""
+    types = ("float", "float4", "real") if "REAL_AS_FLOAT" in sql_mode else ("float", "float4")
+    depth = None  # of the definition of such a column
+    for at, token in enumerate(code):
+        if token.key in types:
+            depth = token.depth
+        elif token.depth == depth and token.key == "default":
+            yield "".join(each.name for each in code[at + 1 : at + 7])
+        elif token.depth == depth and token.key == ",":
+            depth = None
+
+
+def _is_rounded(default: str) -> bool:
+    number = _NUMBER.match(default)
+    return number is not None and len(number[1].replace(".", "").strip("0")) > FLOAT_DIGITS

@@ -13,7 +13,10 @@ enum { PLUGIN_INTERFACE = 0x010B, AUDIT_INTERFACE = 0x0401, AUTHENTICATION_INTER
 enum { TOO_MANY_CONNECTIONS = 1040, ACCESS_DENIED = 1045, NOT_SUPPORTED = 1235, TLS_REQUIRED = 3159 };
 enum { LOCK_TIMEOUT = 1205, INTERRUPTED = 1317, QUERY_TIMEOUT = 3024 };
 enum { OVER_TCP = 1, OVER_UNIX_SOCKET = 2, OVER_TLS = 4 };
-enum { NO_ENGINE_SUBSTITUTION = 1 << 30, CREATE_USER_PRIVILEGE = 1 << 25 }; /* bits of sql_mode, and of privileges */
+enum { ANSI = 1 << 18, NO_ENGINE_SUBSTITUTION = 1 << 30 }; /* bits of sql_mode */
+enum { QUOTE_SHOW_CREATE = 1 << 11 };                      /* a bit of the session's options */
+enum { ALTER_PRIVILEGE = 1 << 13, CREATE_USER_PRIVILEGE = 1 << 25 };
+enum { SESSION_VALUE = 1 };
 
 struct thread; /* a session, as mysqld knows it */
 struct variable; /* a system variable */
@@ -35,7 +38,36 @@ struct plugin {
   int (*may_uninstall)(void *), (*stop)(void *);
   unsigned version;
   struct status_variable *status; /* up to one without a name */
-  void *unused[3];
+  struct plugin_variable **variables; /* up to NULL; mysqld puts the plugin's name before theirs */
+  void *unused[2];
+};
+
+enum { BOOLEAN_VARIABLE = 1, LONG_VARIABLE = 3, STRING_VARIABLE = 5, VARIABLE_TYPES = 0x7f };
+enum { OF_SESSION = 0x100, OWNS_STRING = 0x8000 };
+struct plugin_variable {
+  int flags;
+  const char *name, *description;
+  int (*check)(struct thread *, struct plugin_variable *, void *checked, void *value);
+  void *update;
+  union {
+    struct {
+      void *value;
+      union {
+        const char *first_string;
+        bool first_boolean;
+      };
+    } global;
+    struct {
+      int offset;
+      bool first;
+      bool *(*find)(struct thread *, int offset);
+    } session_boolean;
+    struct {
+      int offset;
+      unsigned long first, least, most, step;
+      unsigned long *(*find)(struct thread *, int offset);
+    } session_long;
+  };
 };
 
 enum { UNSIGNED_64_BITS = 4, GLOBAL_SCOPE = 1 };
@@ -45,7 +77,8 @@ struct status_variable {
   int type, scope;
 };
 
-enum { CONNECTION_EVENTS = 1, TEXT_EVENTS = 2, COMMAND_EVENTS = 8, STATEMENT_EVENTS = 9, EVENT_CLASSES = 13 };
+enum { CONNECTION_EVENTS = 1, TEXT_EVENTS = 2, TABLE_EVENTS = 4, COMMAND_EVENTS = 8, STATEMENT_EVENTS = 9 };
+enum { EVENT_CLASSES = 13 };
 struct audit_hooks {
   int interface;
   void (*release)(struct thread *);
@@ -70,7 +103,7 @@ struct text_event {
 };
 
 enum { COMMAND_BEGINS = 1, COMMAND_ENDED = 2 }; /* a command of the protocol, such as the one that prepares a statement */
-enum { QUERY_COMMAND = 3 };
+enum { QUERY_COMMAND = 3, CONNECT_COMMAND = 11 };
 struct command_event {
   int step, error;
   unsigned long id;
@@ -83,6 +116,16 @@ struct statement_event {
   unsigned long id;
   unsigned command;  /* its numbers differ between releases; `command_name` does not */
   struct text query; /* mysqld has removed the passwords of statements about accounts */
+};
+
+enum { READS = 1, INSERTS = 2, UPDATES = 4, DELETES = 8 };
+struct table_event { /* a statement has opened a permanent table */
+  int step;
+  unsigned long id;
+  unsigned command;
+  struct text query;
+  const void *charset;
+  struct text database, table;
 };
 
 enum { LOGIN_ACCEPTED = -1, LOGIN_REFUSED = 1, LOGIN_BROKEN = 2 };
@@ -142,6 +185,15 @@ char mysqld_right(void *rights, const char *name, void *value)
     __asm__("_Z27security_context_get_optionP16Security_contextPKcPv");
 struct variable *mysqld_variable(const char *name, size_t size) __asm__("_Z19intern_find_sys_varPKcm");
 void *mysqld_session_value(struct variable *, struct thread *) __asm__("_ZN7sys_var15session_var_ptrEP3THD");
+const void *mysqld_show_value(struct variable *, struct thread *, int scope, size_t cache_size, const char *cache)
+    __asm__("_ZN7sys_var9value_ptrEP3THD13enum_var_typeSt17basic_string_viewIcSt11char_traitsIcEE");
+int mysqld_check_boolean(struct thread *, struct plugin_variable *, void *checked, void *value)
+    __asm__("_Z15check_func_boolP3THDP7SYS_VARPvP14st_mysql_value");
+bool mysqld_has_logged(const struct thread *) __asm__("_Z29trans_has_updated_trans_tablePK3THD");
+void mysqld_visit_threads(void (*visit)(struct thread *, unsigned long), unsigned long argument)
+    __asm__("_Z14do_for_all_thdPFvP3THDmEm");
+void mysqld_show_command(struct thread *, int command) __asm__("_ZN3THD11set_commandE19enum_server_command");
+extern struct plugin mysqld_innodb __asm__("builtin_innobase_plugin");
 void *mysqld_temporary_table(struct thread *, const char *database, const char *name)
     __asm__("_Z20find_temporary_tableP3THDPKcS2_"); /* NULL: the session has none of this name */
 
@@ -153,6 +205,9 @@ OPTIONAL void mysqld_get_restrictions(void *rights, const char *database, unsign
     __asm__("_ZN31Restrictions_aggregator_factory20fetch_grantor_accessEPK16Security_contextPKcRjR12Restrictions");
 OPTIONAL void mysqld_set_restrictions(void *rights, const struct restrictions *)
     __asm__("_ZN16Security_context17init_restrictionsERK12Restrictions");
+OPTIONAL bool mysqld_lacks_access(struct thread *, unsigned privileges, const char *database, unsigned *granted, void *cache,
+                                  bool ignores_tables, bool is_quiet)
+    __asm__("_Z12check_accessP3THDjPKcPjP19GRANT_INTERNAL_INFObb");
 OPTIONAL int mysqld_socket(struct thread *) __asm__("_Z10thd_get_fdP3THD");
 OPTIONAL bool mysqld_in_transaction(const struct thread *) __asm__("_Z36thd_in_active_multi_stmt_transactionPK3THD");
 OPTIONAL extern unsigned mysqld_connections __asm__("_ZN26Connection_handler_manager16connection_countE");

@@ -1,28 +1,55 @@
-/* Declares the library's two plugins to mysqld. Their names must match host.py. */
+/* Declares the library's plugins to mysqld. Their names must match host.py. */
 #include "adjustments.h"
 #include "boundaries.h"
+#include "innodb.h"
 #include "logins.h"
 #include "privileges.h"
+#include "questions.h"
 #include "rewrites.h"
 #include "session.h"
 #include "statements.h"
 
 #define EXPORTED __attribute__((visibility("default")))
 
+/* The agent sets these: see sql/aurora.py. */
+static bool is_reader = true;
+static char *server_id, *instances;
+static struct plugin_variable *own_variables[] = {
+    &(struct plugin_variable){.flags = BOOLEAN_VARIABLE, .name = "is_reader", .description = "Shown as innodb_read_only",
+                              .global = {.value = &is_reader, .first_boolean = true}},
+    &(struct plugin_variable){.flags = STRING_VARIABLE | OWNS_STRING, .name = "instances",
+                              .description = "The rows of replica_host_status, in JSON",
+                              .global = {.value = &instances, .first_string = "[]"}},
+    NULL,
+};
+static struct plugin_variable *aurora_variables[] = {
+    &(struct plugin_variable){.flags = STRING_VARIABLE | OWNS_STRING, .name = "server_id",
+                              .description = "The name of the instance", .global = {.value = &server_id, .first_string = ""}},
+    NULL,
+};
+
 static int start(void *plugin __attribute__((unused))) {
   configure_logins();
   configure_statements();
-  return !(*setting("BOREALIS_PLUGIN_DUTIES") && find_services() && find_variables() && open_channels());
+  return !(*setting("BOREALIS_PLUGIN_DUTIES") && find_services() && find_variables() && open_channels() &&
+           redeclare_innodb_variables(&is_reader));
 }
 
 static int stop(void *plugin __attribute__((unused))) {
+  restore_innodb_variables();
   release_services();
   return 0;
 }
 
 static int notify(struct thread *thread, int event_class, const void *event) {
-  if (event_class == CONNECTION_EVENTS) return forget_restrictions(), on_connection(event);
+  if (event_class == TABLE_EVENTS) return on_table(thread, event);
+  if (event_class == CONNECTION_EVENTS) {
+    forget_restrictions();
+    forget_definitions();
+    return on_connection(event);
+  }
   restore_restrictions(thread);
+  restore_options(thread);
   if (event_class == COMMAND_EVENTS) return close_before_command(thread, event);
   if (event_class == STATEMENT_EVENTS) return close_before_statement(thread, event) || on_statement(thread, event);
   if (event_class != TEXT_EVENTS) return 0;
@@ -36,6 +63,7 @@ static struct audit_hooks audit = {
     .wanted = {
         [CONNECTION_EVENTS] = CONNECTING | CONNECTED | CHANGED_USER | DISCONNECTED,
         [TEXT_EVENTS] = BEFORE_PARSING | AFTER_PARSING,
+        [TABLE_EVENTS] = READS | INSERTS | UPDATES | DELETES,
         [COMMAND_EVENTS] = COMMAND_BEGINS | COMMAND_ENDED,
         [STATEMENT_EVENTS] = BEGINS | BEGINS_NESTED | ENDED | ENDED_NESTED,
     },
@@ -66,12 +94,19 @@ static struct authentication_hooks authentication = {
     .derive_salt = derive_salt,
 };
 
+/* The plugin "aurora" exists for the name of its variable. An audit plugin must want some event. */
+static int ignore(struct thread *thread, int event_class, const void *event) { return 0; }
+static struct audit_hooks idle = {.interface = AUDIT_INTERFACE, .notify = ignore, .wanted = {[CONNECTION_EVENTS] = CHANGED_USER}};
+
 EXPORTED int _mysql_plugin_interface_version_ = PLUGIN_INTERFACE;
 EXPORTED int _mysql_sizeof_struct_st_plugin_ = sizeof(struct plugin);
 /* `licence` stays 0, which means neither GPL nor BSD (decision 088). */
 EXPORTED struct plugin _mysql_plugin_declarations_[] = {
     {.kind = AUDIT_PLUGIN, .hooks = &audit, .name = "borealis", .author = "Borealis", .version = 0x0100,
-     .description = "Keeps all copies equal, and feeds the audit log", .start = start, .stop = stop, .status = status},
+     .description = "Keeps all copies equal, and feeds the audit log", .start = start, .stop = stop, .status = status,
+     .variables = own_variables},
+    {.kind = AUDIT_PLUGIN, .hooks = &idle, .name = "aurora", .author = "Borealis", .version = 0x0100,
+     .description = "Variables for tools that were written for Aurora", .variables = aurora_variables},
     {.kind = AUTHENTICATION_PLUGIN, .hooks = &authentication, .name = "AWSAuthenticationPlugin", .author = "Borealis",
      .version = 0x0100, .description = "Logins by token"},
     {0},

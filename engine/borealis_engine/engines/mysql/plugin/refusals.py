@@ -33,8 +33,12 @@ _INSTEAD: Final = {
 _HINT: Final = re.compile(rf"(?i)\bset_var\s*\(\s*[`\"]?({'|'.join(FIXED_VARIABLES)})\b")
 _COMPARING: Final = frozenset("<>=!")
 _BETWEEN_TERMS: Final = ("(", ")", ",", "and", "or", "xor", "not", "when", "then", "")
-_REFUSES: Final = "Borealis refuses this, because replicas"
-_OTHER_NUMBERS: Final = f"{_REFUSES} could give the rows other AUTO_INCREMENT numbers"
+REFUSES: Final = "Borealis refuses this, because replicas"
+STRICT_REPLICAS: Final = (
+    f"{REFUSES} of an earlier release would apply it with innodb_strict_mode = ON. Turn that on in the session, or "
+    "first upgrade all pods of the cluster and remove spec.storage.compatibleWith"
+)
+_OTHER_NUMBERS: Final = f"{REFUSES} could give the rows other AUTO_INCREMENT numbers"
 _COPY_TABLE: Final = (
     "copy the table: CREATE TABLE new LIKE old; run this ALTER TABLE on new; INSERT INTO new (columns) SELECT columns "
     "FROM old; RENAME TABLE"
@@ -48,7 +52,7 @@ def explain_setting(statement: str, code: Code, sql_mode: str) -> str:
     changed += [name for name, value in list_assignments(code) if FIXED_VARIABLES.get(name, value) != value]
     if not changed:
         return ""
-    return f"{_REFUSES} would compute generated columns with another {changed[0]}. Instead, {_INSTEAD[changed[0]]}"
+    return f"{REFUSES} would compute generated columns with another {changed[0]}. Instead, {_INSTEAD[changed[0]]}"
 
 
 def list_assignments(code: Code) -> Iterator[tuple[str, str]]:
@@ -69,7 +73,7 @@ def explain_stopwords(code: Code, *, enabled: bool) -> str:
     if all(value in in_force.get(name, (value,)) for name, value in list_assignments(code)):
         return ""
     return (
-        f"{_REFUSES} would build full-text indexes with other stopwords. Instead, set {STOPWORDS} in spec.parameters "
+        f"{REFUSES} would build full-text indexes with other stopwords. Instead, set {STOPWORDS} in spec.parameters "
         "of a new cluster"
     )
 
@@ -80,7 +84,7 @@ def explain_schedule(code: Code) -> str:
     keys = [token.key for token in head]
     if "schedule" not in keys or not (call := _find_unsteady(head[keys.index("schedule") :])):
         return ""
-    return f"{_REFUSES} would compute another schedule from {call}. Instead, write its value into the statement"
+    return f"{REFUSES} would compute another schedule from {call}. Instead, write its value into the statement"
 
 
 def explain_expressions(table: TableDefinition) -> str:
@@ -91,12 +95,12 @@ def explain_expressions(table: TableDefinition) -> str:
     for column in table.columns:
         if table.exists and column.was is None and (call := _find_unsteady(column.default)):
             return (
-                f"{_REFUSES} would fill the column {column.name} with other values of {call}. Instead, add the column "
+                f"{REFUSES} would fill the column {column.name} with other values of {call}. Instead, add the column "
                 "without this default, then run ALTER COLUMN ... SET DEFAULT, and UPDATE the present rows"
             )
     for what, expression in _list_computed(table):
         if call := _find_unsteady(expression):
-            return f"{_REFUSES} would compute {what} with other values of {call}. Instead, use a trigger"
+            return f"{REFUSES} would compute {what} with other values of {call}. Instead, use a trigger"
     return ""
 
 
@@ -119,38 +123,46 @@ def explain_zone(table: TableDefinition, present: Sequence[PresentColumn], expre
     converted = {column.was for column in defined if column.was} - before
     found = [f"the column {column.name}" for column in defined if column.stored]
     found += [
-        what
-        for what, code in _list_computed(table)
-        if _uses_zone(code, stamps, stamps) or _calls(code, "from_unixtime")
+        what for what, code in _list_computed(table) if uses_zone(code, stamps, stamps) or _calls(code, "from_unixtime")
     ]
-    found += ["a present column or check" for each in expressions if _uses_zone(split_code(each), converted, stamps)]
+    found += ["a present column or check" for each in expressions if uses_zone(split_code(each), converted, stamps)]
     if not found:
         return ""
     return (
-        f"{_REFUSES} would compute {found[0]} in another time zone than the session. Instead, use DATETIME in place of "
+        f"{REFUSES} would compute {found[0]} in another time zone than the session. Instead, use DATETIME in place of "
         "TIMESTAMP and FROM_UNIXTIME, or a VIRTUAL column, or a trigger"
     )
 
 
-def explain_numbering(table: TableDefinition, present: Sequence[PresentColumn], insert_id: int) -> str:
-    """Return the error for an ALTER TABLE whose new AUTO_INCREMENT values could differ on replicas, or an empty string.
+def numbers_rows(table: TableDefinition, present: Sequence[PresentColumn]) -> bool:
+    """Return whether an ALTER TABLE gives new AUTO_INCREMENT values to the rows of a permanent table."""
+    counters = {column.name for column in present if column.numbered}
+    return bool(present) and any(column.numbered and column.was not in counters for column in table.columns)
 
-    The caller ignores the error if the table is empty. Differences have two main causes. Without a primary key,
-    rows are numbered in the order in which each server inserted them. And after a rollback, a table's AUTO_INCREMENT
-    counter is lower on replicas than on the writer, unless the statement specifies the start value with ALGORITHM =
-    COPY.
+
+def explain_numbering(
+    table: TableDefinition, present: Sequence[PresentColumn], *, has_set_insert_id: bool, is_pinned: bool
+) -> str:
+    """Return why an ALTER TABLE that `numbers_rows` could give equally ordered rows other numbers on replicas, or "".
+
+    After a rollback, a table's AUTO_INCREMENT counter is lower on replicas than on the writer, unless the statement
+    specifies the start value with ALGORITHM = COPY. `is_pinned` says that all replicas have `pin_numbering` (innodb.h).
     """
     counter = next((column.name for column in present if column.numbered), None)
-    numbered = [column for column in table.columns if column.numbered and (counter is None or column.was != counter)]
-    if not numbered or not present:  # no such table, or a temporary one, which is not in the log
-        return ""
     if counter is not None and not (table.sets_counter and table.copies):
         return f"{_OTHER_NUMBERS}: they would go on from the counter of the column {counter}. Instead, {_COPY_TABLE}"
-    if not any(column.in_key for column in present):
-        return f"{_OTHER_NUMBERS}: the table has no primary key. Add one in a statement of its own, or {_COPY_TABLE}"
-    if numbered[0].was is None and table.may_change_key and not table.copies:
-        return f"{_OTHER_NUMBERS}: several threads read a table whose key changes. Add the clause ALGORITHM = COPY"
-    return f"{_OTHER_NUMBERS}: the session has set insert_id. Run it in a new session" if insert_id else ""
+    is_added = any(column.numbered and column.was is None for column in table.columns)
+    if is_added and not (table.copies or is_pinned):
+        return f"{_OTHER_NUMBERS}: the cluster admits pods of an earlier release. Add the clause ALGORITHM = COPY"
+    return f"{_OTHER_NUMBERS}: the session has set insert_id. Run it in a new session" if has_set_insert_id else ""
+
+
+def explain_unknown_order(obstacle: str) -> str:
+    """Return the error for numbering the rows of a table without a key, which `RowOrder` could not prepare."""
+    return (
+        f"{_OTHER_NUMBERS}: the table has no primary key, and {obstacle}. Add one in a statement of its own, or "
+        f"{_COPY_TABLE}"
+    )
 
 
 def _is_about_event(code: Code) -> bool:
@@ -179,7 +191,7 @@ def _find_unsteady(code: Code) -> str:
     return ""
 
 
-def _uses_zone(code: Code, columns: Collection[str], stamps: Collection[str]) -> bool:
+def uses_zone(code: Code, columns: Collection[str], stamps: Collection[str]) -> bool:
     """Return whether an expression uses one of the TIMESTAMP `columns` in a way that depends on the time zone.
 
     NULL tests and comparisons between two TIMESTAMP columns are independent of the time zone. `stamps` lists all

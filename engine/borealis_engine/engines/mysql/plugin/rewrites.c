@@ -9,13 +9,12 @@
 #include "session.h"
 #include "words.h"
 
-enum { MOST_SPELLINGS = 5 };
+enum { MOST_SPELLINGS = 5, LONGEST_SELECT = 4096 };
 static const struct {
   const char *name, *spellings[MOST_SPELLINGS]; /* of its value, which no user and no parameter changes */
 } IN_FORCE[] = {
     {"binlog_format", {"row", "'row'", "\"row\"", "default"}},
     {"binlog_row_image", {"full", "'full'", "\"full\"", "default"}},
-    {"innodb_strict_mode", {"on", "'on'", "1", "true", "default"}},
     {"sql_log_bin", {"on", "'on'", "1", "true"}},
 };
 
@@ -63,21 +62,32 @@ static bool is_single(struct text query) {
   return !memchr(query.bytes, ';', query.size) && !memchr(query.bytes, 0, query.size);
 }
 
-static bool may_displace_key(struct text query) {
-  return take_word(&query, "alter") && take_word(&query, "table") && query.size <= LONGEST_VETTED &&
-         is_single(query) && mentions(query, "\nkey\nauto_increment\nserial\n");
+static bool may_need_edits(struct text query) {
+  if (take_word(&query, "select")) return query.size <= LONGEST_SELECT && has_word(query, "replica_host_status");
+  if (query.size > LONGEST_VETTED) return false;
+  if (take_word(&query, "grant") || take_word(&query, "revoke")) return memchr(query.bytes, '\\', query.size);
+  const bool alters = take_word(&query, "alter");
+  if (!alters && !take_word(&query, "create")) return false;
+  if (alters && is_single(query) && mentions(query, "\nkey\nauto_increment\nserial\n")) return take_word(&query, "table");
+  return mentions(query, "\nrow_format\nkey_block_size\n") && mentions(query, "\nmyisam\nmemory\nheap\n");
 }
 
-/* Return the query with the agent's clauses inserted, which the caller frees. NULL leaves it to the regular check. */
-static char *displace_key(struct thread *thread, struct text query) {
-  char answer[ANSWER_SIZE], *clauses, *whole;
-  const bool answered = ask_gatekeeper(thread, UNPARSED, query, answer);
-  hang_up();
-  if (!answered) return NULL;
-  const size_t at = strtoul(answer, &clauses, 10);
-  if (*clauses++ != SEPARATOR || at > query.size) return NULL;
-  const int before = at, after = query.size - at;
-  return asprintf(&whole, "%.*s %s %.*s", before, query.bytes, clauses, after, query.bytes + at) < 0 ? NULL : whole;
+/* Write the query with the agent's edits to `edited`, and return its size. frames.py describes the answer. */
+static size_t apply_edits(struct text query, char *answer, char *edited) {
+  char *end = edited;
+  size_t copied = 0;
+  while (isdigit((unsigned char)*answer)) {
+    const size_t from = strtoul(answer, &answer, 10), to = strtoul(answer, &answer, 10);
+    char *next = strchr(answer, SEPARATOR);
+    if (!next || *answer++ != ' ' || from < copied || to < from || to > query.size) return 0;
+    end = mempcpy(end, query.bytes + copied, from - copied);
+    end = mempcpy(end, answer, next - answer);
+    copied = to;
+    answer = next + 1;
+  }
+  end = mempcpy(end, query.bytes + copied, query.size - copied);
+  *end = 0;
+  return end - edited;
 }
 
 static bool take_maintenance(struct text *query) {
@@ -106,14 +116,25 @@ static void replace(const struct text_event *event, const char *text) {
   *event->outcome |= REPLACED;
 }
 
+/* Without an answer the query stays as it is, and mysqld or the regular check refuses it. */
+static void edit_query(struct thread *thread, const struct text_event *event) {
+  const struct text query = event->query;
+  char answer[ANSWER_SIZE];
+  const bool answered = ask_gatekeeper(thread, TEXT("text"), 0, query, answer);
+  hang_up();
+  char *edited = answered && *answer ? malloc(query.size + ANSWER_SIZE) : NULL;
+  if (!edited) return;
+  const size_t size = apply_edits(query, answer, edited);
+  if (size == query.size) memcpy((char *)query.bytes, edited, size); /* the session's own copy, which its lexer edits too */
+  else if (size && is_single(query)) replace(event, edited);
+  free(edited);
+}
+
 int on_text(struct thread *thread, const struct text_event *event) {
   if (!session.logged_in || session.of_agent) return 0;
   if (is_of_dump(event->query) || keeps_value(event->query)) replace(event, "DO 0");
-  else if (may_displace_key(event->query)) {
-    char *whole = displace_key(thread, event->query);
-    replace(event, whole);
-    free(whole);
-  } else if (logs_on_reader(event->query) && is_single(event->query)) {
+  else if (may_need_edits(event->query)) edit_query(thread, event);
+  else if (logs_on_reader(event->query) && is_single(event->query)) {
     char *whole = make_local(event->query);
     replace(event, whole);
     free(whole);

@@ -1,7 +1,7 @@
 /* Replaces the text of a query before mysqld parses it. The client gets a note.
 
    - A SET that needs an administrator's privilege does nothing, if it is one of mysqldump's or keeps the value in force.
-   - ALTER TABLE that adds the table's own primary key also drops the generated one. keys.py has that rule.
+   - The agent edits a few statements: see edits.py. An edit that keeps the length is made in place, without a note.
    - FLUSH, ANALYZE, OPTIMIZE and REPAIR on a reader become LOCAL. They would get a GTID that no other instance has.
 
    Invariant: only the last statement of a query is replaced. mysqld would look for the next one in the wrong buffer. */

@@ -7,6 +7,7 @@
 
 struct session {
   bool logged_in, of_agent;
+  bool has_set_insert_id; /* the variable itself shows no difference between 0 and not being set */
   char role[NAME_SIZE], client[NAME_SIZE];
   char verdict[ANSWER_SIZE]; /* result of the current login's token check: "+" and the ticket, or "-" and the reason */
 };

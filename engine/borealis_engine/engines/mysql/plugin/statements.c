@@ -11,11 +11,13 @@
 #include "rewrites.h"
 #include "session.h"
 #include "words.h"
+#include "writes.h"
 
 /* The flags of `Duty` in commands.py. KNOWN marks the filled entries of the cache below. */
 enum { VETTED = 1, VETTED_IF_PERMANENT = 2, VETTED_IF_SETTING = 4 };
 enum { RECORDED = 8, RECORDED_FOR_ROLES = 16, RECORDED_IF_READING = 32 };
-enum { UNRESTRICTED = 64, ADJUSTED = 128, UNLOGGED_ON_READER = 256, KNOWN = 512 };
+enum { UNRESTRICTED = 64, ADJUSTED = 128, UNLOGGED_ON_READER = 256 };
+enum { DEFINES = 512, LOGS_SETTINGS = 1024, WRITES_JOINED = 2048, LISTS_THREADS = 4096, KNOWN = 8192 };
 enum { LONGEST_RECORDED = 256 << 10 };
 
 static const char *duty_list;            /* a line "name=duties" for each command, and "*" for all others */
@@ -43,8 +45,7 @@ static unsigned find_duties(struct thread *thread, unsigned command) {
 
 /* For CREATE TABLE. One that is too long to check runs without a generated key, unless it has STORED or CHECK. */
 static bool needs_vetting(struct text query) {
-  struct text rest = query;
-  if (take_word(&rest, "create") && take_word(&rest, "temporary")) return false;
+  if (creates_temporary_table(query)) return false;
   return query.size <= LONGEST_VETTED || mentions(query, "\nstored\ncheck\n");
 }
 
@@ -94,12 +95,38 @@ static bool has_temporary_table(struct thread *thread, char *database) {
 static const char *vet(struct thread *thread, unsigned long id, char answer[ANSWER_SIZE]) {
   const struct text query = mysqld_query(thread);
   if (query.size > LONGEST_VETTED) return "Borealis checks this kind of statement, up to a length of 1 MiB: split it";
-  if (!ask_gatekeeper(thread, id, query, answer))
-    return "Borealis could not check whether this statement keeps all copies equal: the agent has not answered. Try again";
+  if (!ask_gatekeeper(thread, TEXT("statement"), id, query, answer)) return UNANSWERED;
   if (*answer == UNLESS_TEMPORARY && has_temporary_table(thread, answer + 1))
     return "Borealis refuses this, because replicas would not get the character set of the temporary table. Instead, "
            "write the definition into the statement: SHOW CREATE TABLE prints it";
   return *answer == KEYLESS || *answer == UNLESS_TEMPORARY ? "" : answer;
+}
+
+/* mysqld shows an idle applier as a query that runs since its last transaction, at which mydumper gives up. */
+static void relabel_applier(struct thread *thread, unsigned long unused __attribute__((unused))) {
+  if (mysqld_is_applier(thread)) mysqld_show_command(thread, CONNECT_COMMAND);
+}
+
+static void prepare_session(struct thread *thread, struct text query, unsigned duties, bool keyless) {
+  if (duties & ADJUSTED) adjust_session(thread, query, keyless);
+  if (duties & ADJUSTED && session.logged_in) remember_definition(query);
+  if (duties & UNRESTRICTED) lift_restrictions(thread);
+  if (duties & LOGS_SETTINGS) note_logged_settings(thread);
+  if (duties & VETTED_IF_SETTING && has_word(query, "insert_id")) session.has_set_insert_id = true;
+  if (duties & LISTS_THREADS) {
+    mysqld_visit_threads(relabel_applier, 0);
+    mysqld_show_command(thread, QUERY_COMMAND); /* the performance schema applies each call to the calling thread */
+  }
+}
+
+/* The statement still has its metadata locks, so the agent's proof precedes all later rows of its tables in the log. */
+static void report_definition(struct thread *thread, const struct statement_event *event) {
+  if (creates_temporary_table(event->query)) return;
+  note_definition();
+  if (event->error || session.of_agent) return;
+  char answer[ANSWER_SIZE];
+  ask_gatekeeper(thread, TEXT("definition"), event->id, TEXT(""), answer); /* it has committed, with or without a proof */
+  hang_up();
 }
 
 static int begin(struct thread *thread, const struct statement_event *event, unsigned duties, bool vetted) {
@@ -111,8 +138,7 @@ static int begin(struct thread *thread, const struct statement_event *event, uns
     refusal = "Borealis refuses this on a reader, whose binlog must have only the writer's transactions. Add LOCAL "
               "after its first word, as in FLUSH LOCAL";
   if (!*refusal) {
-    if (duties & ADJUSTED) adjust_session(thread, event->query, *answer == KEYLESS);
-    if (duties & UNRESTRICTED) lift_restrictions(thread);
+    prepare_session(thread, event->query, duties, *answer == KEYLESS);
     return 0;
   }
   hang_up();
@@ -133,11 +159,22 @@ static void count_outcome(struct thread *thread, const struct statement_event *e
 int on_statement(struct thread *thread, const struct statement_event *event) {
   const unsigned duties = find_duties(thread, event->command);
   const bool begins = event->step & (BEGINS | BEGINS_NESTED), vetted = begins && is_vetted(duties, event->query);
-  if (!begins) hang_up();
+  if (event->step != BEGINS_NESTED) note_statement_boundary();
+  if (!begins) {
+    hang_up();
+    restore_session(thread, duties & ADJUSTED);
+  }
+  if (begins && !session.logged_in && mysqld_is_applier(thread)) adjust_applier(thread, event->query);
   if (event->step == ENDED && session.logged_in && !session.of_agent) count_outcome(thread, event);
   if (!(duties || vetted) || (!session.logged_in && is_servers_own(thread))) return 0;
   if (begins) return begin(thread, event, duties, vetted && !session.of_agent);
-  if (duties & ADJUSTED) restore_session(thread);
+  if (duties & DEFINES) report_definition(thread, event);
   if (event->error) record_statement(thread, event, duties, event->error);
   return 0;
+}
+
+int on_table(struct thread *thread, const struct table_event *event) {
+  if (event->step == READS && !(find_duties(thread, event->command) & WRITES_JOINED)) return 0;
+  if (session.of_agent || (!session.logged_in && is_servers_own(thread))) return 0;
+  return on_write(thread, event);
 }

@@ -9,4 +9,5 @@ extern _Atomic unsigned long long successes, timeouts;
 
 void configure_statements(void);
 int on_statement(struct thread *, const struct statement_event *);
+int on_table(struct thread *, const struct table_event *);
 #endif

@@ -39,6 +39,16 @@ static struct text drop_blanks(struct text text) {
 
 static bool is_of_name(unsigned char byte) { return isalnum(byte) || byte == '_' || byte == '$' || byte > 127; }
 
+bool has_word(struct text query, const char *word) {
+  const size_t size = strlen(word);
+  for (size_t at = 0; at + size <= query.size; at++) {
+    if ((query.bytes[at] | 0x20) != *word || !begins_with(drop(query, at), word)) continue;
+    const bool is_continued = at + size < query.size && is_of_name(query.bytes[at + size]);
+    if (!is_continued && !(at && is_of_name(query.bytes[at - 1]))) return true;
+  }
+  return false;
+}
+
 bool take_word(struct text *text, const char *word) {
   const struct text code = drop_blanks(*text);
   const size_t size = strlen(word);
@@ -49,3 +59,5 @@ bool take_word(struct text *text, const char *word) {
 }
 
 bool is_blank(struct text text) { return !drop_blanks(text).size; }
+
+bool creates_temporary_table(struct text query) { return take_word(&query, "create") && take_word(&query, "temporary"); }

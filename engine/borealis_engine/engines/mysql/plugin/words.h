@@ -6,8 +6,11 @@
 /* Return whether a query has one of the words, in any case and at any place. `lines` is as `is_listed` takes it. */
 bool mentions(struct text query, const char *lines);
 
+bool has_word(struct text query, const char *word); /* in any case, and not as a part of a longer name */
+
 /* Remove spaces, comments and then `word` from the beginning of a text, in any case. Return whether it was there. */
 bool take_word(struct text *text, const char *word);
 
 bool is_blank(struct text text); /* it has only spaces and comments */
+bool creates_temporary_table(struct text query);
 #endif

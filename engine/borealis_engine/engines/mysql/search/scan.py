@@ -13,6 +13,7 @@ from borealis_engine.engines.mysql.formats.binlog import parse_gtid
 from borealis_engine.engines.mysql.formats.records import LogMalformed
 from borealis_engine.engines.mysql.formats.row_events import (
     QUERY,
+    REORDERING,
     TABLE_MAP,
     RowChange,
     Rows,
@@ -115,7 +116,9 @@ class BinlogScan:
 
         The binlog contains such rolled-back rows if the transaction has created a temporary table.
         """
-        if statement.startswith(b"SAVEPOINT "):
+        if statement == REORDERING:
+            self._collect_tallies().clear()
+        elif statement.startswith(b"SAVEPOINT "):
             self._savepoints[statement.removeprefix(b"SAVEPOINT ").lower()] = deepcopy(self._collect_tallies())
         elif statement.startswith(b"ROLLBACK TO "):
             self._collect_tallies()

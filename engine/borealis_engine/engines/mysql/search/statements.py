@@ -1,6 +1,5 @@
 """Finds what a statement in the binlog does to tables. mysqld has accepted it, so its syntax is not checked. Pure."""
 
-import struct
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -10,20 +9,12 @@ from typing import Final, Self, TypeAlias
 from pymysql.charset import charset_by_id
 
 from borealis_engine.contract.transactions import ChangeKind, TableChange
+from borealis_engine.engines.mysql.formats.query_context import read_context
 from borealis_engine.engines.mysql.formats.row_events import read_statement
+from borealis_engine.engines.mysql.plugin.frames import decode_sql_mode
 from borealis_engine.engines.mysql.plugin.lexer import Token, split_code
 
 TableName: TypeAlias = tuple[str, str]  # database and table
-_QUERY: Final = struct.Struct("<27xBxxH")  # sizes of the database's name and of the status variables
-# Status variables (statement_events.h): the sizes of the fixed ones, and how many counted strings the others have
-_FIXED: Final = {0: 4, 1: 8, 3: 4, 4: 6, 7: 2, 8: 2, 9: 8, 10: 4, 13: 3, 16: 1, 17: 8}
-_STRINGS: Final = {5: 1, 6: 1, 11: 2}
-_SQL_MODE = 1
-_CHARSETS = 4
-_DATABASES = 12
-_DDL_XID = 17
-_TOO_MANY: Final = 254  # databases to list
-_MODES: Final = {"ANSI_QUOTES": 1 << 2, "NO_BACKSLASH_ESCAPES": 1 << 20}
 _NO_COLUMNS: Final = ("index", "key", "primary", "foreign", "check", "constraint")
 _REWRITING: Final = ("modify", "change", "convert", "force", "engine")
 
@@ -39,12 +30,9 @@ class LoggedStatement:
     @classmethod
     def parse(cls, event: bytes) -> Self:
         """Parse a QUERY event."""
-        name_size, size = _QUERY.unpack_from(event)
-        variables = dict(_list_variables(event[_QUERY.size : _QUERY.size + size]))
-        modes = ",".join(name for name, bit in _MODES.items() if variables.get(_SQL_MODE, 0) & bit)
-        text = _decode(read_statement(event), variables.get(_CHARSETS, 0) & 0xFFFF)
-        database = event[_QUERY.size + size :][:name_size].decode(errors="replace")
-        return cls(database=database, code=split_code(text, modes), is_transactional=_DDL_XID in variables)
+        context = read_context(event)
+        code = split_code(_decode(read_statement(event), context.client_collation), decode_sql_mode(context.sql_mode))
+        return cls(database=context.database, code=code, is_transactional=context.is_transactional)
 
     @property
     def verb(self) -> tuple[str, ...]:
@@ -112,23 +100,6 @@ def _skip(code: Sequence[Token], *words: str) -> Sequence[Token]:
 def _split(code: Sequence[Token]) -> list[list[Token]]:
     groups = groupby(code, lambda token: token.key == "," and not token.depth)
     return [list(tokens) for is_comma, tokens in groups if not is_comma]
-
-
-def _list_variables(data: bytes) -> Iterator[tuple[int, int]]:
-    """Yield a QUERY event's numeric status variables, up to the first unknown one. mysqld writes newer types last."""
-    while data:
-        kind = data[0]
-        data = data[1:]
-        if kind in _FIXED:
-            yield kind, int.from_bytes(data[: _FIXED[kind]], "little")
-            data = data[_FIXED[kind] :]
-        elif kind in _STRINGS:
-            for _ in range(_STRINGS[kind]):
-                data = data[1 + data[0] :]
-        elif kind == _DATABASES:
-            data = data[1:].split(b"\0", data[0] % _TOO_MANY)[-1]
-        else:
-            return
 
 
 def _decode(text: bytes, collation: int) -> str:

@@ -24,6 +24,7 @@ from borealis_engine.engines.mysql.settings import (
     TRANSACTION_LIMIT,
     parse_number,
 )
+from borealis_engine.engines.mysql.sql.aurora import show_topology
 from borealis_engine.engines.mysql.sql.session import LOCK_TIMEOUT, MysqlRefusal, Sessions
 from borealis_engine.instance.sql_engine.setup import ServerConfiguration
 from borealis_engine.instance.sql_engine.values import ParameterReport
@@ -75,6 +76,7 @@ class Variables:
                 "set global require_secure_transport = %s", (configuration.admission.tls_required,)
             )
             await self._set_read_only()
+            await show_topology(self._sessions, configuration.topology, is_writer=self._writer)
 
     async def allow_writing(self) -> None:
         """Let users write, unless the configuration is read-only."""
@@ -82,6 +84,7 @@ class Variables:
             self._writer = True
             await self._set_parameters()
             await self._set_read_only()
+            await show_topology(self._sessions, self.configuration.topology, is_writer=True)
 
     async def suspend_commits(self) -> None:
         """Wait for the commits in progress, and reject all later ones, including the agent's."""

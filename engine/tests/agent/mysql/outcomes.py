@@ -1,0 +1,67 @@
+"""All that a client can observe of a statement or a database, in a form that two servers can be compared by."""
+
+import re
+from typing import NamedTuple
+
+import pymysql
+
+# The names of intermediate tables contain process and session IDs
+_INTERNAL_NAME = re.compile(r"#sql[-\w]*")
+# A replica's counter omits values that were rolled back. After CREATE TABLE ... SELECT, a replica spells out the
+# collation that the writer's column has by default; the list of columns has the collations in effect.
+_INCIDENTAL = re.compile(rb" AUTO_INCREMENT=\d+|(?<!DEFAULT) CHARACTER SET \w+| COLLATE \w+")
+
+
+class Outcome(NamedTuple):
+    error: int
+    rows: tuple
+    affected: int
+    insert_id: int | None
+    warnings: tuple[str, ...]  # with the error's message
+
+
+def connect(**login):
+    """Open a session that returns values as the server has sent them."""
+    return pymysql.connect(**login, autocommit=True, conv={}, use_unicode=False, ssl_disabled=True, read_timeout=120)
+
+
+def read_rows(session, query):
+    with session.cursor() as cursor:
+        cursor.execute(query)
+        return cursor.fetchall()
+
+
+def run(session, statement):
+    with session.cursor() as cursor:
+        try:
+            cursor.execute(statement)
+            result = 0, tuple(cursor.fetchall()), cursor.rowcount, cursor.lastrowid
+        except pymysql.MySQLError as error:
+            result = error.args[0], (), 0, None
+    warnings = (b" ".join(each).decode(errors="replace") for each in read_rows(session, "show warnings"))
+    return Outcome(*result, tuple(_INTERNAL_NAME.sub("#sql", each) for each in warnings))
+
+
+def list_tables(session):
+    return [f"`{name.decode()}`" for (name,) in read_rows(session, "show tables")]
+
+
+def read_database(session):
+    """Return the definitions, the rows and the results of searches, by a description of each."""
+    found = {"triggers": [(*each[:5], each[6]) for each in read_rows(session, "show triggers")]}
+    for table in list_tables(session):
+        [(_, definition)] = read_rows(session, f"show create table {table}")
+        columns = [each[:3] for each in read_rows(session, f"show full columns from {table}")]
+        values = ", ".join(_render_exactly(f"`{name.decode()}`", kind) for name, kind, _ in columns)
+        words = ("about", "the", "noir") if b"FULLTEXT" in definition else ()
+        found[f"definition of {table}"] = _INCIDENTAL.sub(b"", definition).split(b"\n")
+        found[f"columns of {table}"] = columns
+        conditions = [f"where match (s) against ('{word}' in boolean mode)" for word in words]
+        for condition in ("use index ()", *conditions):
+            rows = read_rows(session, f"select {values} from {table} {condition}")
+            found[f"rows of {table} {condition}"] = sorted(rows, key=repr)
+    return found
+
+
+def _render_exactly(column, kind):
+    return f"cast({column} as {'double' if kind == b'float' else 'binary'})"
