@@ -20,6 +20,7 @@ BY_SERIES: Final = (  # they depend on MySQL's internals
     "engine/tests/agent/mysql/test_agent_mysql_generated.py",
     "engine/tests/mysql/plugin",
     "engine/tests/search/test_binlog_search.py",
+    "local/tests/cluster/test_mysql_applications.py",
     "manage/tests/importing/test_import_mysql.py",
 )
 DRIVERS: Final = "clients,go,go-generated-keys"  # short parts of MySQL's installcheck, which share a cluster
