@@ -1507,8 +1507,6 @@ spec:
                       message: "spec.parameters: innodb_file_per_table is set by Borealis itself; leave it out, or give on"
                     - rule: "!('innodb_flush_log_at_trx_commit' in self) || string(self['innodb_flush_log_at_trx_commit']) in ['0']"
                       message: "spec.parameters: innodb_flush_log_at_trx_commit is set by Borealis itself; leave it out, or give 0"
-                    - rule: "!('innodb_strict_mode' in self) || string(self['innodb_strict_mode']) in ['on', 'ON', 'true', '1']"
-                      message: "spec.parameters: innodb_strict_mode is set by Borealis itself; leave it out, or give on"
                     - rule: "!('lc_messages' in self) || string(self['lc_messages']) in ['C', 'c']"
                       message: "spec.parameters: lc_messages is set by Borealis itself; leave it out, or give C"
                     - rule: "!('log_destination' in self) || string(self['log_destination']) in ['stderr', 'STDERR']"

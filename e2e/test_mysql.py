@@ -13,7 +13,7 @@ from e2e.process import ROOT, wait_until
 from e2e.release import Release
 from e2e.report import Scenario
 from e2e.workload import ClientPod, Ledger
-from tests.mysql_examples import PREPARED
+from tests.mysql_examples import HIDE_LOCKS, PREPARED
 
 pytestmark = pytest.mark.core
 
@@ -61,10 +61,9 @@ def test_mysql_failover(scenario: Scenario, cluster: Kind, client: ClientPod, my
 
 def check_resynchronization(scenario: Scenario, client: ClientPod, mysql: Database, ca: str) -> None:
     """Commit what no replica can replay, and expect a writer of a later epoch to have it."""
-    create, *changes = PREPARED.statements
     epoch = mysql.status()["epoch"]
     start = time.monotonic()
-    client.python(scripts.MYSQL_STATEMENTS, mysql.url(), ca, create, "alter table keyless drop my_row_id", *changes)
+    client.python(scripts.MYSQL_STATEMENTS, mysql.url(), ca, HIDE_LOCKS, *PREPARED.statements)
     wait_until("a later epoch", lambda: mysql.status()["epoch"] > epoch, timeout=180)
     mysql.wait_until_whole(1, timeout=120)
     mysql.wait_for_condition("ReplayRunning", "True", timeout=60)

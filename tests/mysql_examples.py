@@ -34,6 +34,8 @@ PREPARED: Final = Example(
     ),
     "select n from keyless order by i",
 )
+# Without this instrument the agent cannot see the tables of a transaction, so that PREPARED runs and stops replay
+HIDE_LOCKS: Final = "update performance_schema.setup_instruments set enabled = 'NO' where name like '%/sql/mdl'"
 EXAMPLES: Final = {
     "cascade": CASCADE,
     "upsert": Example(

@@ -141,7 +141,7 @@ def stock_source(binaries: MysqlBinaries) -> Iterator[str]:
 
 @contextmanager
 def generating_keys(target: str) -> Iterator[None]:
-    """Let the target add a primary key to each new table without one, as a cluster does by default."""
+    """Let the target add a primary key to each new table without one, as a cluster of release 0.4.0 does."""
     tuner = target.replace("master", "tuner", 1).rpartition("/")[0]
     ask(tuner, "set global sql_generate_invisible_primary_key = on")
     try:

@@ -85,7 +85,7 @@ class Clients:
                 assert uri == self.writer or await_replay(self.writer, uri, seconds=CLIENT_S)
                 sums = read_checksums(uri)
                 assert sums["loaded.parents"] == sums["dumped.parents"], sums
-                # A checksum would include the generated key, which the dump leaves out
+                assert sums["loaded.children"] == sums["dumped.children"], sums
                 assert ask(uri, "table loaded.children") == ask(uri, "table dumped.children") == [(2, ";")]
                 assert ask(uri, _OBJECTS.format("loaded")) == [(1, 1, "--routines" in flags, "--events" in flags)]
 

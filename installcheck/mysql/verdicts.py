@@ -15,6 +15,7 @@ from typing import Final
 
 from borealis_engine.contract.engines import MYSQL
 from borealis_engine.engines.mysql.binaries import find_mysql
+from borealis_engine.engines.mysql.creation import GENERATES_KEYS
 from borealis_local.local_cluster import LocalCluster
 from borealis_local.sessions import CONNECT_S
 from borealis_local.soak.small_disks import SMALL_DISKS
@@ -49,9 +50,7 @@ SUITES: Final[Mapping[str, Sequence[Suite]]] = {
     "sqlalchemy-more": [Sqlalchemy("mysqldb", [f"test/{each}"], _BACKEND) for each in ("engine", "sql", "ext", "orm")],
     "django-more": [Django(apps.split()) for apps in WITH_MODELS],
 }
-# These expect LAST_INSERT_ID() to ignore a table without AUTO_INCREMENT, so they run as on a cluster of release 0.2.0
-WITHOUT_GENERATED_KEYS: Final = ("go",)
-GENERATES_KEYS: Final = "sql_generate_invisible_primary_key"
+WITH_GENERATED_KEYS: Final = ("go-generated-keys",)  # as on a cluster that release 0.4.0 has created
 PARTS: Final = ("clients", *SUITES)
 
 
@@ -73,7 +72,7 @@ def run_parts(place: Path, parts: Sequence[str], *, encrypted: bool, small_cache
             plain=cache(lambda: stack.enter_context(plain_server(binaries, place))),
         )
         for part in parts:
-            _generate_keys(local, on=part not in WITHOUT_GENERATED_KEYS)
+            _generate_keys(local, on=part in WITH_GENERATED_KEYS)
             counts += judge.run_part(part)
         local.until(lambda: local.healthy(READERS), "the cluster is not whole after the suites")
         counts["failed"] += is_small and not has_cycled_pages(local, rebases=False)
@@ -84,7 +83,7 @@ def run_parts(place: Path, parts: Sequence[str], *, encrypted: bool, small_cache
 
 
 def _generate_keys(local: LocalCluster, *, on: bool) -> None:
-    local.patch({"parameters": {GENERATES_KEYS: None if on else "OFF"}})
+    local.patch({"parameters": {GENERATES_KEYS: "ON" if on else None}})
     local.until(lambda: local.ask(f"select @@{GENERATES_KEYS}") == [on], f"{GENERATES_KEYS} has not changed")
 
 

@@ -64,7 +64,7 @@ actions:
   drop-table:
     test: engine/tests/agent/test_agent_full_volume.py::test_a_volume_that_one_table_has_filled_recovers_when_another_is_dropped
   add-key:
-    test: engine/tests/agent/mysql/test_agent_mysql_administration.py::test_new_tables_get_a_key_and_the_others_are_named
+    test: engine/tests/agent/mysql/test_agent_mysql_administration.py::test_tables_without_a_key_are_named
   replace-generated-key:
     test: engine/tests/mysql/plugin/test_plugin_for_programs.py::test_within_a_batch_the_refusal_has_a_remedy_that_works
   rewrite-statement:
@@ -732,7 +732,7 @@ messages:
     XA PREPARE: []
   engine/engines/mysql/log/applier.py:
     XA: []
-  engine/engines/mysql/plugin/gatekeeper.py:
+  engine/engines/mysql/plugin/vetting.py:
     SET NAMES: [set-names]
   engine/engines/mysql/plugin/keys.py:
     ALTER TABLE: [replace-generated-key]

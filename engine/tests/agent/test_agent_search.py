@@ -39,6 +39,8 @@ MYSQL_STEPS = {  # statements of one session, and what is found of each
     "rollback to a": "",
     "commit": "delete app.wide 500",
     "drop table scratch": "",
+    "create table unkeyed select i from wide": "",
+    "alter table unkeyed add id serial": "",
     "xa start 'one'": "",
     "delete from wide where i > 0": "",
     "xa end 'one'": "",

@@ -91,7 +91,7 @@ def test_a_database_keeps_the_options_of_its_creation_and_an_older_one_has_none(
     assert find_conflicts(parameters | {"innodb_ft_enable_stopword": "off"}, created) == {}
     assert choose_options(place, Purpose.RECOVERY, {}, created).items() >= {
         ("lower_case_table_names", "1"), ("innodb_ft_enable_stopword", "OFF"),
-        ("sql_generate_invisible_primary_key", "ON"),
+        ("sql_generate_invisible_primary_key", "OFF"),
     }  # fmt: skip
     with pytest.raises(CommandFailed, match=r"spec\.parameters\.lower_case_table_names: it must be 0 or 1"):
         choose_creation_options({"lower_case_table_names": "2"})

@@ -12,7 +12,7 @@ from borealis_engine.engines.mysql.plugin.frames import SIZE
 from borealis_engine.engines.mysql.plugin.questions import Question
 from borealis_engine.engines.mysql.plugin.records import ReportParser, parse_report
 from borealis_engine.engines.mysql.plugin.row_order import RowOrder
-from borealis_engine.engines.mysql.plugin.vetting import ClusterTerms, Vetting
+from borealis_engine.engines.mysql.plugin.vetting import ClusterTerms, StatementCheck
 from borealis_engine.engines.mysql.sql import active_sessions as mysql_sessions
 from borealis_engine.engines.postgres.audit.collector import HEAD, JsonLog
 from borealis_engine.engines.postgres.hba import report_plaintext
@@ -134,5 +134,5 @@ async def test_the_check_of_a_long_mysql_statement(statement):
     question = Question.parse([b"statement", b"1", b"app", b"utf8mb4", b"0", b"0", b"", statement.encode()])
     async with AsyncExitStack() as held:
         order = RowOrder(Catalog(), question, held)
-        answer = await without_stall(Vetting(Catalog(), question, ClusterTerms(), order).decide())
+        answer = await without_stall(StatementCheck(Catalog(), question, ClusterTerms(), order).decide())
     assert "refuses" not in answer

@@ -15,7 +15,7 @@ from borealis_local.soak.startup import ENCRYPTED, read_volume
 from borealis_local.statuses import StatusReader
 from borealis_manage.mysql_uri import parse_mysql_uri
 
-from tests.mysql_examples import PREPARED
+from tests.mysql_examples import HIDE_LOCKS, PREPARED
 
 pytestmark = [pytest.mark.cluster, pytest.mark.mysql, pytest.mark.slow]
 
@@ -57,12 +57,11 @@ def test_an_encrypted_secondary_begins_with_a_later_image_follows_and_takes_over
 
 
 def test_a_secondary_goes_on_after_the_primary_has_resynchronized(mysql_binaries) -> None:
-    spec = {**SPEC, "parameters": {"sql_generate_invisible_primary_key": "OFF"}}
-    with place() as scratch, run_regions(scratch, spec) as both:
+    with place() as scratch, run_regions(scratch, SPEC) as both:
         eu, us = both.regions
         both.join()
         with parse_mysql_uri(eu.local.uri()).connect(seconds=CONNECT_S) as session:
-            for statement in PREPARED.statements:
+            for statement in (HIDE_LOCKS, *PREPARED.statements):
                 ask_mysql(session, statement)
         both.until(lambda: us.peek(PREPARED.query) == [1, 2], "the secondary lacks the commits")
         both.settle()

@@ -39,9 +39,6 @@ REFUSED = {  # on MySQL: the statement, and what its error says to do instead
         "alter table keyed add c int; alter table keyed alter column c set default (connection_id());"
         "update keyed set c = connection_id()"
     ),
-    "alter table keyed drop primary key, add id int auto_increment key": (
-        "alter table keyed drop primary key, add id int auto_increment key, algorithm = copy"
-    ),
     "create table days (t timestamp, d date as (date(t)) stored)": (
         "create table days (t datetime, d date as (date(t)) stored, s timestamp, e date as (date(s)) virtual)"
     ),
@@ -122,10 +119,10 @@ def test_sessions_are_closed_to_a_user_who_may_not_read_secrets(shop, monkeypatc
 @pytest.mark.mysql
 def test_the_remedies_of_mysqls_refusals_work_for_an_application(mysql_binaries):
     with running_shop("mysql") as local:
-        local.patch({"parameters": {"sql_generate_invisible_primary_key": "OFF"}})
-        local.until(lambda: local.ask("select @@sql_generate_invisible_primary_key") == [0], "keys are generated")
         web = Application(local.uri())
         web.run("create table bare select 1 v", "create table keyed (k int key) select 1 k")
+        web.run("create trigger kept after delete on bare for each row do 0")
+        web.run("alter table keyed drop primary key, add id int auto_increment key")
         for statement, remedy in REFUSED.items():
             with pytest.raises(pymysql.NotSupportedError, match="Borealis refuses"):
                 web.run(statement)

@@ -83,7 +83,7 @@ def run_examples(shop, database):
                 answers[name] = ask_mysql(session, example.query)
             except pymysql.NotSupportedError as error:
                 assert error.args[0] == REFUSED  # noqa: PT017
-    assert answers.keys() == {"cascade", "upsert", "prepared"}
+    assert answers.keys() == {"cascade", "upsert"}
     return answers
 
 

@@ -221,7 +221,11 @@ class MysqlServer:
             adjusts_appliers=lambda: self.configuration.level() >= Level.ASSURANCES,
             refuses_keyless_xa=expects_keyless_tables(self._variables.created),
         )
-        await stack.enter_async_context(self._plugin.serve(terms, self._prove_definitions))
+
+        async def prove_definitions(client: int) -> None:
+            await self.promotion.prove_definitions(client)
+
+        await stack.enter_async_context(self._plugin.serve(terms, prove_definitions))
         stack.push_async_callback(self.feed.aclose)
         rules = MysqlRules(self._folder)
         command = render_command(self._binaries, self._data, setup.account, self._options)
@@ -324,9 +328,6 @@ class MysqlServer:
         await asyncio.to_thread(drop_redo, self._data)
         write_cuts(self._data, (), b"")  # the cuts refer to a log that will not be continued
         return Lsn(0)
-
-    async def _prove_definitions(self, client: int) -> None:
-        await self.promotion.prove_definitions(client)
 
     def _require_started(self) -> tuple[Mysqld, MysqlRules, MysqlPromotion]:
         if self._running is None:

@@ -8,8 +8,17 @@ import pymysql
 # The names of intermediate tables contain process and session IDs
 _INTERNAL_NAME = re.compile(r"#sql[-\w]*")
 # A replica's counter omits values that were rolled back. After CREATE TABLE ... SELECT, a replica spells out the
-# collation that the writer's column has by default; the list of columns has the collations in effect.
-_INCIDENTAL = re.compile(rb" AUTO_INCREMENT=\d+|(?<!DEFAULT) CHARACTER SET \w+| COLLATE \w+")
+# collation that the writer's column has by default; the list of columns has the collations in effect. With
+# sql_quote_show_create = 0, stock MySQL stores expressions without quotes.
+_INCIDENTAL = re.compile(rb" AUTO_INCREMENT=\d+|(?<!DEFAULT) CHARACTER SET \w+| COLLATE \w+|`")
+_PROGRAMS = {
+    "triggers": """select trigger_name, event_object_table, action_statement, sql_mode from information_schema.triggers
+        where trigger_schema = database()""",
+    "views": """select table_name, replace(view_definition, '`', '') from information_schema.views
+        where table_schema = database()""",
+    "routines": """select routine_name, routine_definition, routine_comment, sql_mode from information_schema.routines
+        where routine_schema = database()""",
+}
 
 
 class Outcome(NamedTuple):
@@ -43,12 +52,13 @@ def run(session, statement):
 
 
 def list_tables(session):
-    return [f"`{name.decode()}`" for (name,) in read_rows(session, "show tables")]
+    tables = read_rows(session, "show full tables where table_type = 'BASE TABLE'")
+    return [f"`{name.decode()}`" for name, _ in tables]
 
 
 def read_database(session):
     """Return the definitions, the rows and the results of searches, by a description of each."""
-    found = {"triggers": [(*each[:5], each[6]) for each in read_rows(session, "show triggers")]}
+    found = {kind: sorted(read_rows(session, query)) for kind, query in _PROGRAMS.items()}
     for table in list_tables(session):
         [(_, definition)] = read_rows(session, f"show create table {table}")
         columns = [each[:3] for each in read_rows(session, f"show full columns from {table}")]

@@ -87,15 +87,14 @@ async def test_vault_issues_rotates_and_revokes_logins(pods, dialect):
         await pods.reader.connect(web)
 
 
-async def test_new_tables_get_a_key_and_the_others_are_named(pods):
+async def test_tables_without_a_key_are_named(pods):
     writer = pods.writer
+    await tune(writer, sql_generate_invisible_primary_key="ON")
     await ask(writer, SPEC, "create table Generated_Key (i int)", "create table parted (i int) partition by hash (i)")
     await writer.until(lambda status: status.keyless == ("app.parted",))
-    await tune(writer, sql_generate_invisible_primary_key="OFF")
-    await ask(writer, SPEC, "create table bare (i int)", "create table as_good (i int not null unique)")
-    await writer.until(lambda status: status.keyless == ("app.bare", "app.parted"))
     await tune(writer)
-    assert await ask(writer, SPEC, "select @@sql_generate_invisible_primary_key") == [(1,)]
+    await ask(writer, SPEC, "create table bare select 1 i", "create table as_good (i int not null unique)")
+    await writer.until(lambda status: status.keyless == ("app.bare", "app.parted"))
     await ask(writer, SPEC, "alter table BARE add id serial", "alter table GENERATED_KEY add primary key (i)")
     await ask(writer, SPEC, "drop table parted")
     await writer.until(lambda status: not status.keyless)
@@ -127,7 +126,7 @@ async def test_the_parameters_of_the_creation_hold_for_every_server_and_cannot_c
     await ask(writer, SPEC, "alter table notes force")  # each server builds the index again
     await pods.follows()
     assert await ask(reader, SPEC, SEARCH) == [(1,), (2,)]
-    assert await ask(reader, SPEC, "select @@sql_generate_invisible_primary_key") == [(1,)]
+    assert await ask(reader, SPEC, "select @@binlog_row_event_max_size") == [(2 << 20,)]
 
 
 async def test_a_failover_changes_no_event(pods):

@@ -33,7 +33,7 @@ SESSION = "set timestamp = 1700000000.5, innodb_lock_wait_timeout = 1, lock_wait
 REASONS = (  # docs/guides/mysql.md lists them under "Refused statements"
     "could give the rows other AUTO_INCREMENT numbers", "in another time zone than the session", "with other stopwords",
     "would not get the character set of the temporary table", "would get another definition of the table",
-    "with another setting of", "could wait forever for the row locks",
+    "with another setting of", "could wait forever for the row locks", "would ignore old_alter_table",
 )  # fmt: skip
 
 

@@ -11,6 +11,8 @@ from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import Agent, ask
 from borealis_engine.testing.forked import ENV_CONSTANTS
 
+from tests.mysql_examples import HIDE_LOCKS
+
 from ..sources import SPEC, Backup, restore_rows, writing
 from ..tables import read_numbers, require_equal
 from ..unreplayable import backtrack_alone, resync, run_unlogged
@@ -41,9 +43,21 @@ PROVABLE = (
     ("xa start 'x'", DELETE.format(3), "xa end 'x'", "xa prepare 'x'", "xa commit 'x'"),
     (
         "create table stock (sku int unique, n int)",
-        "alter table stock drop my_row_id",
         "insert into stock values (1, 10)",
         "insert into stock values (1, -1), (1, 1), (1, -2) as new on duplicate key update n = stock.n + new.n",
+    ),
+    (
+        "set sql_mode = 'ANSI_QUOTES,PAD_CHAR_TO_FULL_LENGTH'",
+        "create table padded (i int key, c char(5), n int as (length(c)) stored)",
+        "create table shifted (i int unique) select id i from items",
+        *("begin", "insert into padded (i, c) values (1, 'a')", "savepoint s"),
+        *("update shifted set i = i + 1 order by i desc", "commit"),
+    ),
+    ("alter table padded drop primary key", "update padded set i = 2"),
+    (
+        "create table notes (of_order int, foreign key (of_order) references orders (id) on delete cascade)",
+        *("insert into orders values (5)", "insert into notes values (4), (5), (5)"),
+        "delete o, n from orders o left join notes n on n.of_order = o.id where o.id = 5",
     ),
 )
 
@@ -125,7 +139,7 @@ async def test_a_recovery_keeps_all_later_commits_and_lists_the_rows_in_doubt(po
 
 async def test_a_recovery_gets_past_the_locks_of_a_prepared_transaction(pods):
     writer, reader = pods
-    await ask(writer, SPEC, "create table keyless (i int, n int)", "alter table keyless drop my_row_id")
+    await ask(writer, SPEC, "create table keyless (i int, n int)", HIDE_LOCKS)
     await ask(writer, SPEC, "insert into keyless values (1, 0), (2, 0)")
     weak = "set transaction_isolation = 'READ-COMMITTED'"
     await ask(

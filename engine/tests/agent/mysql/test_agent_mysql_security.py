@@ -58,7 +58,8 @@ async def test_tokens_refusals_and_records_go_through_a_failover(folder):
             await first.until(lambda status: "CREATE USER 'web'@'%'" in "".join(status.login_faults.values()))
             await ask(
                 first, SPEC, "create user web identified with AWSAuthenticationPlugin as 'RDS'",
-                "grant all on app.* to web", "create table t select 1 i union select 2", "alter table t drop my_row_id",
+                "grant all on app.* to web", "create table t select 1 i union select 2",
+                "create trigger kept after delete on t for each row do 0",
             )  # fmt: skip
             with pytest.raises(pymysql.MySQLError, match="other AUTO_INCREMENT numbers"):
                 await run_as_web(first, key.sign(), NUMBERING)

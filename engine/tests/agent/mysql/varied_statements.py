@@ -5,7 +5,7 @@ SQL must determine each result. So statements that depend on the order of rows n
 
 from .generated_statements import ACTIONS, CHARACTER_SETS, TABLES, WORDS, StatementGenerator
 
-COPIES = ("kept", "`1e1`")
+COPIES = ("kept", "`1e1`", "`né`")
 SQL_MODES = (
     "ANSI", "TRADITIONAL", "ANSI_QUOTES", "NO_BACKSLASH_ESCAPES", "PAD_CHAR_TO_FULL_LENGTH", "NO_AUTO_VALUE_ON_ZERO",
     "ALLOW_INVALID_DATES", "TIME_TRUNCATE_FRACTIONAL", "STRICT_ALL_TABLES", "NO_ZERO_DATE", "NO_UNSIGNED_SUBTRACTION",
@@ -53,7 +53,7 @@ class VariedGenerator(StatementGenerator):
     def _weigh_kinds(self):
         return {
             self._transaction: 14, self._single: 14, self._prepared: 1, self._definition: 6, self._migration: 8,
-            self._copy: 5, self._setting: 6,
+            self._copy: 5, self._setting: 6, self._program: 3,
         }  # fmt: skip
 
     def _column(self):
@@ -103,10 +103,10 @@ class VariedGenerator(StatementGenerator):
 
     def _migration(self):
         table = self._pick(*TABLES, *COPIES)
-        change = f"alter table {table} {self._pick(*MIGRATIONS)}"
+        change = f"alter table {table} {self._pick(*MIGRATIONS)}{self._pick('', '', '', ', algorithm = copy')}"
         return self._pick(
             (change,),
-            (change, f"show create table {table}"),
+            (change, f"show full columns from {table} where extra not like 'DEFAULT%'"),
             (f"alter table {table} add {self._column()}",),
             (self._create(table), self._insert(table)),
             (f"lock tables {table} write", change, "unlock tables"),
@@ -121,6 +121,20 @@ class VariedGenerator(StatementGenerator):
         stage = ("drop temporary table if exists stage", self._create("stage", "temporary"), self._insert("stage"))
         copy = f"create table {table} {self._pick(f'like {source}', selection, selection, selection)}"
         return *(stage if source == "stage" else ()), f"drop table if exists {table}", copy, self._insert(table)
+
+    def _program(self):
+        table = self._pick(*TABLES, *COPIES)
+        view = self._pick("seen", "`1e2`", "`vué`")
+        word = self._pick(*WORDS)
+        columns = self._pick("", "(`1e1`, é)")
+        return self._pick(
+            (f"create or replace view {view} {columns} as select i, concat(s, '{word}') from {table}",),
+            (f"drop view {view}",),
+            (f"drop procedure if exists {view}", f"create procedure {view}() comment '{word}' {self._change()}"),
+            ("begin", self._change(), f"savepoint {view}", f"call {view}()", "commit"),
+            (f"rename table {table} to {self._pick(*COPIES)}", self._create(table)),
+            (f"truncate {table}",),
+        )
 
     def _setting(self):
         modes = ",".join(self._random.sample(SQL_MODES, self._random.randrange(4)))

@@ -117,13 +117,17 @@ def test_passwords_are_hidden_and_code_is_not(statement, shown):
 
 
 def test_without_an_audit_log_the_plugin_has_no_duty_for_ordinary_statements():
-    assert {name for name, duty in plan_duties(None).items() if duty} == {
+    assert {name for name, duty in plan_duties(None).items() if duty & ~Duty.QUOTED} == {
         "alter_table", "create_table", "create_event", "alter_event", "set_option", "revoke", "revoke_all",
         "set_password", "flush", "analyze", "optimize", "repair", "create_index", "rename_table", "grant", "xa_prepare",
         "savepoint", "rollback_to_savepoint", "update_multi", "show_processlist",
     }  # fmt: skip
     duties = plan_duties(AuditRules(classes=("role", "misc"), retention_days=1))
-    assert (duties["select"], duties["drop_user"], duties["*"]) == (0, Duty.RECORDED, Duty.RECORDED_FOR_ROLES)
+    assert (duties["select"], duties["drop_user"] & ~Duty.QUOTED, duties["*"]) == (
+        0,
+        Duty.RECORDED,
+        Duty.RECORDED_FOR_ROLES,
+    )
 
 
 def test_frames_are_found_wherever_a_read_ends():

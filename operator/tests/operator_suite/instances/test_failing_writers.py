@@ -68,6 +68,13 @@ async def test_the_attempts_stay_with_the_first_candidate_and_the_former_writer(
     assert await outage.ask_after(2**YIELD_EVERY) == first
 
 
+async def test_nothing_waits_for_a_reader_that_has_declined_because_it_has_diverged(outage: Outage) -> None:
+    first = await outage.ask_after(0)
+    outage.fail(first, 1)
+    outage.report(first, role=Role.READER, ready=True, differing=("app.menu",))
+    assert await outage.ask_after(0) not in (None, first, outage.former)
+
+
 async def test_another_reader_is_tried_if_the_former_writer_stays_away_but_never_the_last_one(outage: Outage) -> None:
     first = await outage.ask_after(0)
     outage.fail(first, 1)

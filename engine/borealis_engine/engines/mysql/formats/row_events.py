@@ -2,7 +2,7 @@
 
 import struct
 import zlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import IntEnum
 from typing import Final, NamedTuple, Self
@@ -50,6 +50,10 @@ class ValueSize(NamedTuple):
 
     size: int
     is_prefix: bool = False
+
+    def measure(self, images: bytes, at: int) -> int:
+        """Return the number of bytes of the value that begins at offset `at`."""
+        return self.size + (int.from_bytes(images[at : at + self.size], "little") if self.is_prefix else 0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,6 +128,24 @@ class Rows:
         after = self.images[_skip_image(self.images, 0, self.bitmaps[0], columns) :]
         return replace(self, change=RowChange.INSERT, bitmaps=self.bitmaps[1:], images=after)
 
+    def matching_without(self, columns: Sequence[ValueSize], omitted: Collection[int]) -> Self:
+        """Return a single-row UPDATE or DELETE whose before image lacks the columns with the indexes `omitted`."""
+        bitmap = self.bitmaps[0]
+        present = [number for number in range(len(columns)) if bitmap[number // 8] >> number % 8 & 1]
+        at = (len(present) + 7) // 8
+        nulls = int.from_bytes(self.images[:at], "little")
+        kept = dict[int, bytes | None]()
+        for place, number in enumerate(present):
+            start = at
+            is_null = nulls >> place & 1
+            at += 0 if is_null else columns[number].measure(self.images, at)
+            if number not in omitted:
+                kept[number] = None if is_null else self.images[start:at]
+        nulls = sum(1 << place for place, value in enumerate(kept.values()) if value is None)
+        before = nulls.to_bytes((len(kept) + 7) // 8, "little") + b"".join(filter(None, kept.values()))
+        bitmap = sum(1 << number for number in kept).to_bytes(len(bitmap), "little")
+        return replace(self, bitmaps=(bitmap, *self.bitmaps[1:]), images=before + self.images[at:])
+
     def render(self) -> bytes:
         """Serialize the event, with the end-of-statement flag set."""
         event = bytearray(self.head + b"".join(self.bitmaps) + self.images)
@@ -191,9 +213,9 @@ def _skip_image(images: bytes, at: int, bitmap: bytes, columns: Sequence[ValueSi
     present = [column for number, column in enumerate(columns) if bits >> number & 1]
     start, at = at, at + (len(present) + 7) // 8
     nulls = int.from_bytes(images[start:at], "little")
-    for number, (size, is_prefix) in enumerate(present):
+    for number, column in enumerate(present):
         if not nulls >> number & 1:
-            at += size + (int.from_bytes(images[at : at + size], "little") if is_prefix else 0)
+            at += column.measure(images, at)
     if at > len(images):
         raise RowsUnreadable("a row is longer than its event")
     return at

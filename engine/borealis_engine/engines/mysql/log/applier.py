@@ -99,6 +99,17 @@ class Applier:
         while self.marks.applied < end:
             await self.wait_a_little(end)
 
+    async def apply_all(self) -> bool:
+        """Wait until mysqld has applied all transactions sent to it, and return True.
+
+        Return False as soon as the replication applier fails or waits for a lock.
+        """
+        while self.marks.applied < self.marks.sent:
+            await self.wait_a_little(self.marks.sent)
+            if self.error or self.wait is Wait.QUERY:
+                return False
+        return True
+
     async def aclose(self) -> None:
         """Cancel the repair of a failed transaction, if one is running. Called after mysqld has exited."""
         await stop_tasks(*filter(None, [self._retrying]))

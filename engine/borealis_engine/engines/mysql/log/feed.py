@@ -23,7 +23,6 @@ from borealis_engine.engines.mysql.log.channel import DumpChannel
 from borealis_engine.engines.mysql.log.comparison import ReplicaComparison
 from borealis_engine.engines.mysql.log.reapplier import Reapplier
 from borealis_engine.engines.mysql.sql.session import Sessions
-from borealis_engine.instance.sql_engine.values import Wait
 from borealis_engine.service.host.errors import InstanceError, ServerDied
 from borealis_engine.volume.client.errors import LogGone
 from borealis_engine.volume.client.log.record_stream import RecordStream
@@ -103,7 +102,7 @@ class BinlogFeed:
         """
         differing = self.differing
         async with self._between_records():
-            if not await self._apply_all():
+            if not await self.applier.apply_all():
                 raise TimeoutError(self.applier.error)
             if self.differing and not differing:
                 raise TimeoutError(f"{self.differing[0]} differs from the writer's")
@@ -139,18 +138,6 @@ class BinlogFeed:
             yield
         finally:
             self._between.release()
-
-    async def _apply_all(self) -> bool:
-        """Wait until mysqld has applied all transactions sent to it, and return True.
-
-        Return False as soon as the replication applier fails or waits for a lock.
-        """
-        applier = self.applier
-        while applier.marks.applied < applier.marks.sent:
-            await applier.wait_a_little(applier.marks.sent)
-            if applier.error or applier.wait is Wait.QUERY:
-                return False
-        return True
 
     async def _stop_pump(self) -> None:
         pump, self._pump = self._pump, None
@@ -291,7 +278,7 @@ class BinlogFeed:
         if part.kind == Kind.PROOF:
             await self._hold_until(self._handled)
             await self.comparison.check_definitions(body)
-        elif await self._apply_all():
+        elif await self.applier.apply_all():
             await self.comparison.begin(body, lambda: self._statements)
 
     def _require_channel(self) -> DumpChannel:

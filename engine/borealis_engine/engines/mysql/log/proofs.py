@@ -18,16 +18,16 @@ from borealis_engine.engines.mysql.sql.session import MysqlRefusal, Session, Ses
 from borealis_engine.engines.mysql.sql.table_digest import METHOD, digest_table
 
 log = logging.getLogger(__name__)
-# Under LOCK TABLES, the exclusive lock is already downgraded
+# A lock is listed under the type that it had before an upgrade. Each type keeps other sessions' DDL from committing
 _LOCKED: Final = """
     select distinct object_schema, object_name from performance_schema.metadata_locks
     where owner_thread_id = ps_thread_id(%s) and object_type = 'TABLE' and object_name not like '#sql%%'
-      and lock_type in ('EXCLUSIVE', 'SHARED_NO_READ_WRITE') and lock_status = 'GRANTED'
+      and lock_type in ('SHARED', 'SHARED_UPGRADABLE', 'SHARED_NO_READ_WRITE', 'EXCLUSIVE') and object_schema <> 'mysql'
 """
 
 
 async def publish_proof(sessions: Sessions, gate: Gate, client: int) -> None:
-    """Append the digests of the tables that the session `client` has locked exclusively to the log."""
+    """Append the digests of the tables that the session `client` has locked for DDL to the log."""
     async with sessions.open() as session:
         method = await _name_method(session)
         locked = await session.rows(_LOCKED, (client,))

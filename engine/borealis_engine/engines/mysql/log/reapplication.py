@@ -42,11 +42,13 @@ _CONTROL: Final = re.compile(
     rb"(BEGIN|COMMIT|ROLLBACK)$|(SAVEPOINT|ROLLBACK TO|XA START|XA END|XA PREPARE) |XA .* PHASE$"
 )
 _SAVEPOINT: Final = "`borealis event`"
+_GENERATED: Final = """
+    select ordinal_position - 1 from information_schema.columns
+    where table_schema = %s and table_name = %s and generation_expression <> ''
+"""
 _CASCADES: Final = """
-    select 1 from information_schema.referential_constraints foreign_key
-    join information_schema.table_constraints own_key on own_key.table_schema = foreign_key.constraint_schema
-      and own_key.table_name = foreign_key.table_name and own_key.constraint_type = 'PRIMARY KEY'
-    where foreign_key.constraint_schema = %s and foreign_key.table_name = %s and delete_rule = 'CASCADE'
+    select 1 from information_schema.referential_constraints
+    where constraint_schema = %s and table_name = %s and delete_rule = 'CASCADE'
 """
 
 
@@ -139,7 +141,12 @@ class Reapplication:
         await self._apply_in_halves(table, singles[middle:])
 
     async def _apply_row(self, table: TableMap, row: Rows) -> None:
-        if (refusal := await self._try(table, row)) is None:
+        refusal = await self._try(table, row)
+        if refusal and refusal.code == NOT_FOUND and (generated := await self._session.rows(_GENERATED, table.name)):
+            # mysqld searches a table without a key for recomputed values, but the row may date from another sql_mode
+            omitted = {number for (number,) in generated}
+            refusal = await self._try(table, row.matching_without(table.read_columns(), omitted))
+        if refusal is None:
             self._has_deleted |= row.change is RowChange.DELETE
             return
         failure = row.change, refusal.code

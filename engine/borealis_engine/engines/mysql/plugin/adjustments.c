@@ -5,7 +5,7 @@
 #include "innodb.h"
 #include "words.h"
 
-static struct variable *sql_mode, *time_zone, *generates_key, *quotes_names;
+static struct variable *sql_mode, *time_zone, *generates_key, *quotes_names, *old_alter_table;
 /* The values before the outermost statement: CREATE TABLE ... SELECT may call a function that creates a temporary table. */
 static __thread struct {
   bool is_filled, generates_key, quotes_names;
@@ -20,12 +20,15 @@ bool find_variables(void) {
   time_zone = find("time_zone");
   generates_key = find("sql_generate_invisible_primary_key");
   quotes_names = find("sql_quote_show_create");
-  return sql_mode && time_zone && generates_key && quotes_names;
+  old_alter_table = find("old_alter_table");
+  return sql_mode && time_zone && generates_key && quotes_names && old_alter_table;
 }
 
 unsigned long long read_sql_mode(struct thread *thread) {
   return *(unsigned long long *)mysqld_session_value(sql_mode, thread);
 }
+
+bool alters_by_copy(struct thread *thread) { return *(bool *)mysqld_session_value(old_alter_table, thread); }
 
 const void *log_time_zone(struct thread *thread) { return mysqld_show_value(time_zone, thread, SESSION_VALUE, 0, NULL); }
 
@@ -36,20 +39,23 @@ static bool names_replaceable_engine(struct text query) {
 
 static bool may_number_rows(struct text query) { return mentions(query, "\nauto_increment\nserial\n"); }
 
-void adjust_session(struct thread *thread, struct text query, bool keyless) {
-  unsigned long long *mode = mysqld_session_value(sql_mode, thread);
+void quote_names(struct thread *thread) {
   unsigned long long *options = mysqld_session_value(quotes_names, thread);
-  bool *generates = mysqld_session_value(generates_key, thread);
   if (!saved.is_filled) {
     saved.is_filled = true;
-    saved.sql_mode = *mode;
+    saved.sql_mode = read_sql_mode(thread);
     saved.quotes_names = *options & QUOTE_SHOW_CREATE;
-    saved.generates_key = *generates;
+    saved.generates_key = *(bool *)mysqld_session_value(generates_key, thread);
   }
+  *options |= QUOTE_SHOW_CREATE;
+}
+
+void adjust_session(struct thread *thread, struct text query, bool keyless) {
+  quote_names(thread);
+  unsigned long long *mode = mysqld_session_value(sql_mode, thread);
   if (names_replaceable_engine(query)) *mode &= ~(unsigned long long)NO_ENGINE_SUBSTITUTION;
   *mode &= ~(unsigned long long)ANSI; /* the modes that it stands for have their own bits */
-  *options |= QUOTE_SHOW_CREATE;
-  if (keyless) *generates = false;
+  if (keyless) *(bool *)mysqld_session_value(generates_key, thread) = false;
   if (may_number_rows(query)) pin_numbering(thread);
 }
 

@@ -6,7 +6,10 @@
 
 bool find_variables(void);
 unsigned long long read_sql_mode(struct thread *);
+bool alters_by_copy(struct thread *);
 const void *log_time_zone(struct thread *); /* returns the zone's identity, and has the statement's events name the zone */
+
+void quote_names(struct thread *); /* in what mysqld renders for the binlog; it would leave a name such as 1e1 unquoted */
 
 /* - InnoDB substitutes for MyISAM and MEMORY.
    - If mysqld logs its own rendering of a definition, that has all table options, and quotes all names.

@@ -52,6 +52,7 @@ class Duty(IntFlag):
     LOGS_SETTINGS = 1024  # its event changes the sql_mode of a replica's transaction: see writes.h
     WRITES_JOINED = 2048  # mysqld may report a table that it writes as one that it reads
     LISTS_THREADS = 4096  # relabel the applier's threads
+    QUOTED = 8192  # mysqld may log its own rendering of the statement, which must quote all names
 
 
 def name_command(command: str) -> str:
@@ -67,6 +68,8 @@ def plan_duties(rules: AuditRules | None) -> dict[str, Duty]:
     for command in duties:
         if (kind := CLASSES.get(command, "misc")) in classes:
             duties[command] |= Duty.RECORDED if kind in FOR_ALL_ROLES else Duty.RECORDED_FOR_ROLES
+        if kind in ("ddl", "role") or command in SAVEPOINTS:
+            duties[command] |= Duty.QUOTED
         if "read" in classes and command in MAY_READ:
             duties[command] |= Duty.RECORDED_FOR_ROLES if command in JOINING else Duty.RECORDED_IF_READING
     for command in ("alter_table", "create_index", "create_event", "alter_event", "grant", "xa_prepare"):

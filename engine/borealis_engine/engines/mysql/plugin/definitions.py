@@ -59,6 +59,7 @@ class TableDefinition:
     names: frozenset[str]  # all possible identifiers after the table's name, in lower case
     name_end: int  # the number of tokens up to the end of the table's name
     names_key: bool  # it adds or drops a primary key
+    names_algorithm: bool  # other than DEFAULT
     copies: bool  # ALGORITHM = COPY
     sets_counter: bool  # AUTO_INCREMENT = n
     partitioned: bool  # PARTITION BY
@@ -90,6 +91,7 @@ def parse_table(code: Code, selected: str) -> TableDefinition | None:
         table=name.name,
         exists=exists,
         columns=columns,
+        names_algorithm=algorithms[-1:] not in ([], ["default"]),
         copies=algorithms[-1:] == ["copy"],
         names=frozenset(each.name.lower() for each in rest if each.kind is not TokenKind.SIGN and each.text[0] != "'"),
         name_end=len(code) - len(rest),

@@ -81,7 +81,8 @@ async def _edit_pattern(sessions: Sessions, statement: _FirstStatement, at: int 
     if at is None or grants.has_wildcard(pattern := statement.code[at].name):
         return []
     # An earlier release has stored grants under the escaped name, and they must stay revocable
-    if await sessions.rows(_GRANTED if statement.code[0].key == "revoke" else _LITERAL, (pattern,)):
+    is_literal = _GRANTED if statement.code[0].key == "revoke" else _LITERAL
+    if await sessions.rows(is_literal, (pattern,)):
         return []
     return [statement.edit(at, grants.unescape(statement.code[at].text))]
 

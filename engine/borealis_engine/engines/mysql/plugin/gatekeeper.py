@@ -14,7 +14,7 @@ from borealis_engine.engines.mysql.plugin.edits import find_edits
 from borealis_engine.engines.mysql.plugin.questions import LONGEST, Question, Topic
 from borealis_engine.engines.mysql.plugin.row_order import RowOrder
 from borealis_engine.engines.mysql.plugin.transactions import explain_write
-from borealis_engine.engines.mysql.plugin.vetting import ClusterTerms, Vetting
+from borealis_engine.engines.mysql.plugin.vetting import ClusterTerms, StatementCheck
 from borealis_engine.engines.mysql.sql.session import Sessions
 from borealis_engine.service.host.errors import ServerDied, StatementFailed
 from borealis_engine.volume.transport.tasks import Tasks
@@ -70,7 +70,7 @@ class Gatekeeper:
             case Topic.TEXT:
                 return frames.render_edits(await find_edits(self._sessions, question))
             case Topic.STATEMENT:
-                answer = await Vetting(self._sessions, question, self._terms, order).decide()
+                answer = await StatementCheck(self._sessions, question, self._terms, order).decide()
                 return frames.render_answer(answer if REFUSING or not answer else frames.KEYLESS)
             case Topic.WRITE:
                 return frames.render_answer(await explain_write(self._sessions, question.query) if REFUSING else "")

@@ -9,7 +9,8 @@
 #include "session.h"
 #include "words.h"
 
-enum { LAX = 1, HAS_SET_INSERT_ID = 2, ALTERS_DATABASE = 4, ALTERS_ALL = 8 }; /* `SessionFact` in questions.py */
+/* `SessionFact` in questions.py */
+enum { LAX = 1, HAS_SET_INSERT_ID = 2, ALTERS_DATABASE = 4, ALTERS_ALL = 8, ALTERS_BY_COPY = 16 };
 enum { REMEMBERED = 64 << 10 };
 
 static __thread int gatekeeper = -1;
@@ -26,6 +27,7 @@ static unsigned list_facts(struct thread *thread, const char *database) {
   if (session.has_set_insert_id) facts |= HAS_SET_INSERT_ID;
   if (*database && may_alter(thread, database)) facts |= ALTERS_DATABASE;
   if (may_alter(thread, NULL)) facts |= ALTERS_ALL;
+  if (alters_by_copy(thread)) facts |= ALTERS_BY_COPY;
   return facts;
 }
 

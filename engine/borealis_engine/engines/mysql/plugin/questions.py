@@ -30,6 +30,7 @@ class SessionFact(IntFlag):
     HAS_SET_INSERT_ID = 2
     ALTERS_DATABASE = 4  # it has the ALTER privilege on its current database
     ALTERS_ALL = 8  # it has the global ALTER privilege
+    ALTERS_BY_COPY = 16  # old_alter_table is on
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

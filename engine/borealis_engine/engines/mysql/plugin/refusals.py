@@ -38,6 +38,7 @@ STRICT_REPLICAS: Final = (
     f"{REFUSES} of an earlier release would apply it with innodb_strict_mode = ON. Turn that on in the session, or "
     "first upgrade all pods of the cluster and remove spec.storage.compatibleWith"
 )
+OTHER_ALGORITHM: Final = f"{REFUSES} would ignore old_alter_table. Instead, add the clause ALGORITHM = COPY"
 _OTHER_NUMBERS: Final = f"{REFUSES} could give the rows other AUTO_INCREMENT numbers"
 _COPY_TABLE: Final = (
     "copy the table: CREATE TABLE new LIKE old; run this ALTER TABLE on new; INSERT INTO new (columns) SELECT columns "
@@ -132,6 +133,11 @@ def explain_zone(table: TableDefinition, present: Sequence[PresentColumn], expre
         f"{REFUSES} would compute {found[0]} in another time zone than the session. Instead, use DATETIME in place of "
         "TIMESTAMP and FROM_UNIXTIME, or a VIRTUAL column, or a trigger"
     )
+
+
+def depends_on_algorithm(table: TableDefinition) -> bool:
+    """Return whether an ALTER TABLE names no algorithm, and may give rows other values in place than in a copy."""
+    return not table.names_algorithm and bool(table.columns or table.names_key or "convert" in table.names)
 
 
 def numbers_rows(table: TableDefinition, present: Sequence[PresentColumn]) -> bool:

@@ -17,7 +17,7 @@
 enum { VETTED = 1, VETTED_IF_PERMANENT = 2, VETTED_IF_SETTING = 4 };
 enum { RECORDED = 8, RECORDED_FOR_ROLES = 16, RECORDED_IF_READING = 32 };
 enum { UNRESTRICTED = 64, ADJUSTED = 128, UNLOGGED_ON_READER = 256 };
-enum { DEFINES = 512, LOGS_SETTINGS = 1024, WRITES_JOINED = 2048, LISTS_THREADS = 4096, KNOWN = 8192 };
+enum { DEFINES = 512, LOGS_SETTINGS = 1024, WRITES_JOINED = 2048, LISTS_THREADS = 4096, QUOTED = 8192, KNOWN = 16384 };
 enum { LONGEST_RECORDED = 256 << 10 };
 
 static const char *duty_list;            /* a line "name=duties" for each command, and "*" for all others */
@@ -108,6 +108,7 @@ static void relabel_applier(struct thread *thread, unsigned long unused __attrib
 }
 
 static void prepare_session(struct thread *thread, struct text query, unsigned duties, bool keyless) {
+  if (duties & QUOTED) quote_names(thread);
   if (duties & ADJUSTED) adjust_session(thread, query, keyless);
   if (duties & ADJUSTED && session.logged_in) remember_definition(query);
   if (duties & UNRESTRICTED) lift_restrictions(thread);

@@ -28,7 +28,7 @@ class ClusterTerms:
     refuses_keyless_xa: bool = True  # programs of a database from an earlier release may rely on such transactions
 
 
-class Vetting:
+class StatementCheck:
     """Checks whether one statement is safe to replicate."""
 
     def __init__(self, sessions: Sessions, question: Question, terms: ClusterTerms, order: RowOrder) -> None:
@@ -61,6 +61,8 @@ class Vetting:
 
     async def _vet_table(self, code: Code, table: TableDefinition) -> str:
         if table.exists:
+            if SessionFact.ALTERS_BY_COPY in self._question.facts and refusals.depends_on_algorithm(table):
+                return refusals.OTHER_ALGORITHM
             return await self._compare_with_table(table) or frames.KEYLESS
         refusal = await self._question.compute(refusals.explain_zone, table, (), ())
         return refusal or await self._vet_creation(code, table)
