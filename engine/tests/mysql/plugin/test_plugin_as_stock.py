@@ -182,7 +182,6 @@ async def test_a_copy_of_a_definition_that_the_binlog_would_alter_is_refused(sou
     causes = {
         "create table kept (f float not null default -1.2345678e3) select 1 i": "FLOAT",
         "create table kept select * from second": "emoji",
-        "create table kept (s text default (concat('😀'))) select 1 i": "emoji",
     }
     done = await source.run(
         "create table t (f float default 1000001)", "create temporary table first (e enum('😀'))",

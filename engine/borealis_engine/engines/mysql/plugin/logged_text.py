@@ -16,8 +16,6 @@ from borealis_engine.engines.mysql.plugin.lexer import Token, TokenKind
 FLOAT_DIGITS: Final = 6  # that mysqld prints
 _NUMBER: Final = re.compile(r"\s*[-+]?([0-9.]+)")
 _WIDER_CHARSETS: Final = ("utf8mb4", "utf16", "utf16le", "utf32", "gb18030", "binary")
-_BEFORE_EXPRESSIONS: Final = ("as", "check", "default", "in", "than", "(")
-_OF_EXPRESSIONS: Final = "an expression with a character beyond utf8mb3, such as an emoji"
 _OF_FLOAT: Final = f"a FLOAT column whose default has more than {FLOAT_DIGITS} digits"
 _ESCAPED: Final = re.compile(r"[\\\n\r\x00\x1a]")
 _BEYOND_UTF8MB3: Final = re.compile(r"[\U00010000-\U0010ffff]")
@@ -57,9 +55,6 @@ def _list_garbled(
     members = list(_find_enclosed(defining, ("enum", "set")))
     if any(_BEYOND_UTF8MB3.search(token.text) for token in members) or any(_find_bytes(members)):
         yield _OF_MEMBERS
-    declared = [each for code in statements for each in takewhile(lambda it: it.key not in ("select", "with"), code)]
-    if any(_BEYOND_UTF8MB3.search(token.text) for token in _find_enclosed(declared, _BEFORE_EXPRESSIONS)):
-        yield _OF_EXPRESSIONS
     if any(map(_is_rounded, _find_float_defaults(defining, sql_mode))):
         yield _OF_FLOAT
     for column in sources:

@@ -12,11 +12,11 @@ from borealis_engine.engines.mysql.sql.session import Row, Session
 
 METHOD: Final = 1  # increase it with any change of the digest: a writer and its replicas may run different releases
 # The first column of each is an expression. The default of a TIMESTAMP is shown in the time zone of the last DDL, and
-# that of a CHAR with or without padding.
+# that of a CHAR with or without padding. A default expression is not always shown after CREATE TABLE ... SELECT.
 _QUERIES: Final = (
     """
-    select if(extra like 'DEFAULT_GENERATED%%', column_default, generation_expression),
-        if(extra like 'DEFAULT_GENERATED%%' or data_type = 'timestamp', isnull(column_default), rtrim(column_default)),
+    select generation_expression,
+        if(extra like 'DEFAULT_GENERATED%%' or data_type = 'timestamp', '', rtrim(column_default)),
         column_name, ordinal_position, column_type, collation_name, is_nullable, extra, srs_id
     from information_schema.columns where table_schema = %s and table_name = %s
     """,
