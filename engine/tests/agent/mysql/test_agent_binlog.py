@@ -68,7 +68,11 @@ async def read_binlog(binaries, agent, known):
 
 
 def list_stubs(agent):
-    return [file for file in agent.directory.glob(f"data-{agent.number}/*/binlog.0*") if file.stat().st_mode & 0o1000]
+    stubs = []
+    for file in agent.directory.glob(f"data-{agent.number}/*/binlog.0*"):
+        with suppress(FileNotFoundError):  # it was purged meanwhile
+            stubs += [file] if file.stat().st_mode & 0o1000 else []
+    return stubs
 
 
 async def test_a_new_reader_and_the_next_writer_offer_what_earlier_writers_logged(pods, mysql_binaries):

@@ -191,6 +191,24 @@ async def test_a_copy_of_a_definition_that_the_binlog_would_alter_is_refused(sou
     assert done[-1] == []
 
 
+async def test_a_routine_whose_head_the_binlog_would_alter_is_refused(source):
+    routines = (
+        "create procedure é() do 0", "create definer = current_user() function f() returns enum('é') return 1",
+        "create procedure p(é int) comment 'plain' select 'é'",
+    )  # fmt: skip
+    assert codes(await source.run(*routines, database="d", charset="latin1")) == [1235, 1235, 0]
+    await succeed(source, *routines[:2])
+
+
+async def test_a_change_of_columns_names_its_algorithm_under_old_alter_table(source):
+    convert = "alter table t convert to character set latin1"
+    done = await source.run(
+        "create table t (e enum('é')) select 'é' e", "set old_alter_table = on", "alter table t add key (e)", convert,
+        f"{convert}, algorithm = copy", database="d",
+    )  # fmt: skip
+    assert codes(done) == [0, 0, 0, 1235, 0]
+
+
 # --- options and grants -----------------------------------------------------------------------------------------------
 
 

@@ -78,6 +78,8 @@ def plan_duties(rules: AuditRules | None) -> dict[str, Duty]:
         duties[command] |= Duty.UNRESTRICTED
     for command in ("alter_table", "create_index", "create_table", "rename_table"):
         duties[command] |= Duty.DEFINES
+    for command in ("create_procedure", "create_spfunction", "create_function"):  # 9.7 has renamed the second
+        duties[command] |= Duty.VETTED_IF_PERMANENT
     for command in SAVEPOINTS:
         duties[command] |= Duty.LOGS_SETTINGS
     duties["update_multi"] |= Duty.WRITES_JOINED

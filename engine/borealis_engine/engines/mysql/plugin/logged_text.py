@@ -14,6 +14,8 @@ from borealis_engine.engines.mysql.plugin.definitions import Code, enclosed
 from borealis_engine.engines.mysql.plugin.lexer import Token, TokenKind
 
 FLOAT_DIGITS: Final = 6  # that mysqld prints
+_CREATED: Final = ("procedure", "function", "table", "index", "event", "view", "trigger")
+_BODIES: Final = ("begin", "return", "select", "insert", "replace", "update", "delete", "call", "do", "if", "as", "=")
 _NUMBER: Final = re.compile(r"\s*[-+]?([0-9.]+)")
 _WIDER_CHARSETS: Final = ("utf8mb4", "utf16", "utf16le", "utf32", "gb18030", "binary")
 _OF_FLOAT: Final = f"a FLOAT column whose default has more than {FLOAT_DIGITS} digits"
@@ -75,6 +77,25 @@ def explain_selection(garbled: str) -> str:
     return garbled and (
         f"Borealis refuses this, because replicas would get another definition of the table. It has {garbled}. "
         "Instead, run CREATE TABLE, and then INSERT ... SELECT"
+    )
+
+
+def explain_routine(code: Code, charset: str, sql_mode: str) -> str:
+    """Return why a CREATE PROCEDURE or CREATE FUNCTION is refused; empty if it is not, or is another statement.
+
+    mysqld logs the parameters and the body as they were sent, and renders the rest.
+    """
+    outer = [at for at, token in enumerate(code) if not token.depth]
+    kind = next((at for at in outer if code[at].key in _CREATED), None)
+    if code[0].key != "create" or kind is None or code[kind].key not in ("procedure", "function"):
+        return ""
+    parentheses = [at for at in outer if at > kind and code[at].key in ("(", ")")]
+    opening, closing = parentheses[:2] or (kind, kind)  # a loadable function has no parameters
+    characteristics = takewhile(lambda token: token.key not in _BODIES, code[closing:])
+    garbled = find_garbled([code[:opening], list(characteristics)], charset, sql_mode)
+    return garbled and (
+        f"Borealis refuses this, because replicas would get another name, comment or type of the routine. It has "
+        f"{garbled}. Instead, avoid that, or create the routine in a session with utf8mb4 and the default sql_mode"
     )
 
 

@@ -8,7 +8,7 @@ from typing import Final
 from borealis_engine.engines.mysql.plugin import frames, grants, keys, refusals
 from borealis_engine.engines.mysql.plugin.definitions import Code, PresentColumn, TableDefinition, parse_table
 from borealis_engine.engines.mysql.plugin.lexer import split_code
-from borealis_engine.engines.mysql.plugin.logged_text import explain_selection, find_garbled
+from borealis_engine.engines.mysql.plugin.logged_text import explain_routine, explain_selection, find_garbled
 from borealis_engine.engines.mysql.plugin.present import read_checks, read_columns
 from borealis_engine.engines.mysql.plugin.questions import Question, SessionFact
 from borealis_engine.engines.mysql.plugin.row_order import RowOrder
@@ -129,4 +129,5 @@ def _read(question: Question) -> tuple[str, Code, TableDefinition | None]:
     code = split_code(question.statement, question.sql_mode)
     table = parse_table(code, question.database)
     refusal = refusals.explain_setting(question.statement, code, question.sql_mode) or refusals.explain_schedule(code)
+    refusal = refusal or explain_routine(code, question.charset, question.sql_mode)
     return refusal or (refusals.explain_expressions(table) if table else ""), code, table
