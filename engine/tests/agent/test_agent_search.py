@@ -40,7 +40,7 @@ MYSQL_STEPS = {  # statements of one session, and what is found of each
     "commit": "delete app.wide 500",
     "drop table scratch": "",
     "create table unkeyed select i from wide": "",
-    "alter table unkeyed add id serial": "",
+    "alter table unkeyed add id serial": "rewrite app.unkeyed",
     "xa start 'one'": "",
     "delete from wide where i > 0": "",
     "xa end 'one'": "",

@@ -219,7 +219,7 @@ class MysqlServer:
         stack.push_async_callback(sessions.aclose)
         terms = ClusterTerms(
             adjusts_appliers=lambda: self.configuration.level() >= Level.ASSURANCES,
-            refuses_keyless_xa=expects_keyless_tables(self._variables.created),
+            is_new=expects_keyless_tables(self._variables.created),
         )
 
         async def prove_definitions(client: int) -> None:

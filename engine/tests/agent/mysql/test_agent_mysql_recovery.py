@@ -48,12 +48,12 @@ PROVABLE = (
     ),
     (
         "set sql_mode = 'ANSI_QUOTES,PAD_CHAR_TO_FULL_LENGTH'",
-        "create table padded (i int key, c char(5), n int as (length(c)) stored)",
-        "create table shifted (i int unique) select id i from items",
+        "create table padded (i int, c char(5), n int as (length(c)) stored)",
         *("begin", "insert into padded (i, c) values (1, 'a')", "savepoint s"),
-        *("update shifted set i = i + 1 order by i desc", "commit"),
+        "insert into stock values (1, -1), (1, 1), (1, -2) as new on duplicate key update n = stock.n + new.n",
+        *("update stock set n = 8", "commit"),
     ),
-    ("alter table padded drop primary key", "update padded set i = 2"),
+    ("update padded set i = 2",),
     (
         "create table notes (of_order int, foreign key (of_order) references orders (id) on delete cascade)",
         *("insert into orders values (5)", "insert into notes values (4), (5), (5)"),
@@ -94,6 +94,19 @@ async def test_replay_goes_on_by_itself_where_each_row_has_the_outcome_of_the_wr
     finally:
         await backup.maker.kill()
     assert await restore_rows(backup.place, folder / "restored") == [1, 2, 3]
+
+
+@pytest.mark.core
+async def test_a_change_of_many_equal_rows_reaches_the_applier_in_parts(pods):
+    writer, reader = pods
+    await reader.ready(Role.READER)
+    await ask(writer, SPEC, f"create table equal select i % 3 a from {writer.dialect.series(1, 20000)}")
+    await ask(writer, SPEC, "update equal set a = a + 1", "delete from equal where a < 3")
+    await require_equal(pods, SPEC)
+    last = max(reader.directory.glob(f"data-{reader.number}/*/relay.0*")).name
+    kinds = [kind for _, _, kind, *_ in await ask(reader, SPEC, f"show relaylog events in '{last}'")]
+    assert min(kinds.count("Update_rows"), kinds.count("Delete_rows")) > 5
+    assert "row by row" not in reader.log()
 
 
 async def test_a_missing_row_that_no_cascade_explains_stops_replay(pods):

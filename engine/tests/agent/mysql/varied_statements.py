@@ -32,7 +32,8 @@ COLUMNS = (
     "int not null", "int invisible default 7", "json default (json_array(1, 'é'))", "text default (concat('😀', 'a'))",
     "int as (n * 2) stored", "int as (char_length(s)) stored", "varchar(60) as (concat(s, 'é')) virtual",
     "int default 1 check (@ < 5)", "date as (date(at)) unique", "int as (hour(at))", "date as (date(at)) stored",
-    "time as (sec_to_time(n + 0.6)) stored", "varchar(20) default (monthname('2020-03-01'))", "year default 69",
+    "time as (sec_to_time(n + 0.6)) stored", "text as (date_format(makedate(2020, n + 70), '%M')) stored",
+    "year default 69",
 )  # fmt: skip
 OPTIONS = (
     "", "", "collate utf8mb4_bin", "row_format = compact", "row_format = fixed", "auto_increment = 50", "comment 'é'",

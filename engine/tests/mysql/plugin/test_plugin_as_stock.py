@@ -7,7 +7,7 @@ import pytest
 from borealis_engine.contract.topology import Topology
 from borealis_engine.engines.mysql.creation import NEW_DEFAULTS
 from borealis_engine.engines.mysql.plugin import row_order
-from borealis_engine.engines.mysql.sql.aurora import create_procedures, show_topology
+from borealis_engine.engines.mysql.sql.aurora import create_objects, show_topology
 from borealis_engine.testing.waiting import eventually
 from pymysql.constants import CLIENT
 
@@ -119,6 +119,15 @@ async def test_a_write_after_the_reordering_prevents_the_numbering(source, monke
     assert refused(done[1], "is in use")
 
 
+async def test_after_a_failed_numbering_an_older_snapshot_sees_no_row_twice(source):
+    await succeed(source, "create table t select 1 v")
+    with await asyncio.to_thread(source.connect, database="d") as older:
+        await asyncio.to_thread(older.query, "start transaction with consistent snapshot")
+        assert codes(await source.run(f"{NUMBERING}, add v int", database="d")) == [1060]
+        with pytest.raises(pymysql.OperationalError, match="please retry transaction"):
+            await asyncio.to_thread(older.query, "update t set v = 2")
+
+
 async def test_a_transaction_is_prepared_only_if_its_tables_have_keys(source):
     begin = ("xa start 'x'", "insert into keyed values ()", "xa end 'x'")
     await succeed(
@@ -153,6 +162,33 @@ async def test_a_stored_column_is_not_computed_under_a_second_sql_mode(source, s
     *earlier, last, _ = await source.run(*statements, "commit", database="d")
     assert not any(earlier)
     assert refused(last, "PAD_CHAR_TO_FULL_LENGTH")
+
+
+@pytest.mark.parametrize(
+    ("definition", "setting", "cause"),
+    [
+        ("check (cast(d as date) is not null)", "sql_mode = ''", "NO_ZERO_IN_DATE"),
+        ("v text as (date_format(d, '%W')), s text as (v) stored", "lc_time_names = de_DE", "lc_time_names"),
+    ],
+)
+async def test_checks_and_the_locale_count_too(source, definition, setting, cause):
+    insert = "insert into t (d) values ('2020-03-01')"
+    await succeed(source, f"create table t (d text, {definition})", f"set {setting}", insert)
+    await succeed(source, insert)
+    assert refused((await source.run("begin", insert, f"set {setting}", insert, database="d"))[-1], cause)
+
+
+async def test_expressions_that_keep_a_sessions_setting_are_refused_also_behind_a_virtual_column(source):
+    virtual = "d date, v blob as (aes_encrypt(d, 'key'))"
+    causes = {
+        f"create table u ({virtual}, s text as (hex(v)) stored)": "AES_ENCRYPT()",
+        "alter table t add w text as (hex(v)), add check (w <> '')": "AES_ENCRYPT()",
+        "alter table t add s text as (monthname(d)) stored": "DATE_FORMAT(day, '%M')",
+        "create index k on t ((dayname(d)))": "DATE_FORMAT(day, '%W')",
+    }
+    await succeed(source, f"create table t ({virtual})", "create table names select monthname(d) from t")
+    done = await source.run(*causes, database="d")
+    assert [each for each, outcome in zip(causes, done, strict=True) if not refused(outcome, causes[each])] == []
 
 
 async def test_other_changes_of_the_sql_mode_are_allowed_until_ddl_makes_them_matter(source):
@@ -203,7 +239,8 @@ async def test_a_routine_whose_head_the_binlog_would_alter_is_refused(source):
 async def test_a_change_of_columns_names_its_algorithm_under_old_alter_table(source):
     convert = "alter table t convert to character set latin1"
     done = await source.run(
-        "create table t (e enum('é')) select 'é' e", "set old_alter_table = on", "alter table t add key (e)", convert,
+        "create table t (e enum('é')) select 'é' e", "set old_alter_table = on, sql_mode = ''",
+        "alter table t add key (e)", convert,
         f"{convert}, algorithm = copy", database="d",
     )  # fmt: skip
     assert codes(done) == [0, 0, 0, 1235, 0]
@@ -226,7 +263,8 @@ async def test_myisams_row_formats_are_accepted_and_do_not_hinder_a_later_change
         source, f"create temporary table t (i int) {options[0]}", "alter table é0 engine = myisam, row_format = fixed",
         *(f"alter table {name} add key (row_format), force" for name in tables),
     )  # fmt: skip
-    assert codes(await source.run("create table memory (i int) row_format = fixed", database="d")) == [1031]
+    others = (f"create table memory (i int) {each}" for each in ("row_format = fixed", "engine = blackhole"))
+    assert codes(await source.run(*others, database="d")) == [1031, 3161]
 
 
 async def test_strict_mode_can_be_turned_off_once_all_replicas_accept_that(source):
@@ -253,6 +291,8 @@ async def test_a_grant_on_an_escaped_name_gives_access_and_a_wildcard_is_refused
         r"grant select on `my\_%`.* to u", r"create procedure d.p() grant select on `my\_shop`.* to u", "call d.p()"
     )
     assert refused(wildcard, "name each database")
+    underscores = (f"grant select on {name}.* to u" for name in ("my_sho_", "my_shop", "not_yet"))
+    assert codes(await source.run(*underscores)) == [1235, 0, 0]
     assert refused(stored, "write `my_shop`")
 
 
@@ -269,17 +309,24 @@ async def test_any_user_reads_the_topology_as_on_aurora_and_the_reader_still_rep
         "select @@aurora_server_id, @@global.innodb_read_only",
         "SELECT SERVER_ID FROM information_schema.replica_host_status WHERE SESSION_ID = 'MASTER_SESSION_ID' "
         "AND SERVER_ID = @@aurora_server_id",
-        "/* é */ select count(s.cpu), count(*), 'information_schema.replica_host_status' like 'i%' "
-        "from `INFORMATION_SCHEMA`.`REPLICA_HOST_STATUS` s",
+        "/* é */ select count(REPLICA_HOST_STATUS.cpu), count(*), "
+        "'information_schema.replica_host_status' like 'i%' "
+        "from `INFORMATION_SCHEMA`.`REPLICA_HOST_STATUS`",
     )
     assert await source.run(*queries, user="u") == [[("b", 0)], [("b",)], [(0, 2, 1)]]
     assert await replica.run(*queries, user="u") == [[("a", 1)], [], [(0, 2, 1)]]
+    async with source.sessions.open(logged=True) as session:
+        await create_objects(session)
+    prepared = "prepare s from 'select server_id from information_schema.replica_host_status where session_id = ?'"
+    execution = ("set @id = 'MASTER_SESSION_ID'", "execute s using @id")
+    await succeed(source, "grant select on mysql.ro_replica_status to u")
+    assert await succeed(source, prepared, *execution, user="u", database=None) == [("b",)]
 
 
 async def test_the_procedures_of_rds_confirm_the_retention_or_name_its_field(source):
     async with source.sessions.open(logged=True) as session:
-        await create_procedures(session)
-        await create_procedures(session)
+        await create_objects(session)
+        await create_objects(session)
         await session.rows("set global binlog_expire_logs_seconds = 86400")
     call = "call mysql.rds_set_configuration('binlog retention hours', {})"
     assert await succeed(source, call.format(24), "show warnings") == []

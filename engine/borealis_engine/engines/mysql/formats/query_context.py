@@ -11,6 +11,7 @@ _STRINGS: Final = {5: 1, 6: 1, 11: 2}
 _SQL_MODE: Final = 1
 _CHARSETS: Final = 4
 _TIME_ZONE: Final = 5
+_LOCALE: Final = 7
 _DATABASES: Final = 12
 _DDL_XID: Final = 17
 _TOO_MANY: Final = 254  # databases to list
@@ -23,6 +24,7 @@ class QueryContext(NamedTuple):
     sql_mode: int
     client_collation: int
     time_zone: str  # empty if the statement has not used it
+    locale: int  # the number of lc_time_names
     is_transactional: bool  # it is DDL that has changed the data dictionary
 
 
@@ -35,6 +37,7 @@ def read_context(event: bytes) -> QueryContext:
         sql_mode=int.from_bytes(variables.get(_SQL_MODE, b""), "little"),
         client_collation=int.from_bytes(variables.get(_CHARSETS, b"")[:2], "little"),
         time_zone=variables.get(_TIME_ZONE, b"")[1:].decode(),
+        locale=int.from_bytes(variables.get(_LOCALE, b""), "little"),
         is_transactional=_DDL_XID in variables,
     )
 

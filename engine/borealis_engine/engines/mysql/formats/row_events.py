@@ -18,6 +18,7 @@ REORDERING: Final = b"SAVEPOINT `borealis reordering`"  # ends a transaction tha
 _QUERY: Final = struct.Struct("<19x8xBxxH")  # sizes of the database's name and of the status variables
 _XA_PREPARE: Final = struct.Struct("<19x?iII")  # one phase, format, sizes of the two parts of the id
 _ROWS: Final = struct.Struct("<19x6sHH")  # table ID, flags, size of the extra data including this size field
+_FLAGS: Final = EVENT_HEAD.size + 6  # the offset of a row event's flags
 _ENDS_STATEMENT: Final = 1
 # Column type (field_types.h) -> size of a value in bytes; for temporal types, without the fractional seconds
 _FIXED: Final = {1: 1, 2: 2, 3: 4, 8: 8, 9: 3, 10: 3, 13: 1, 14: 3}
@@ -109,6 +110,20 @@ class Rows:
         """The `TableMap.id` of the table that this event changes."""
         return bytes(_ROWS.unpack_from(self.head)[0])
 
+    @property
+    def ends_statement(self) -> bool:
+        """Whether this is the last row event of its statement."""
+        return bool(self.head[_FLAGS] & _ENDS_STATEMENT)
+
+    def list_before_images(self, columns: Sequence[ValueSize]) -> Iterator[tuple[int, bytes]]:
+        """Yield the offset of each row of an UPDATE or a DELETE, and the image by which a replica finds the row."""
+        at = 0
+        while at < len(self.images):
+            start, at = at, _skip_image(self.images, at, self.bitmaps[0], columns)
+            yield start, self.images[start:at]
+            for bitmap in self.bitmaps[1:]:
+                at = _skip_image(self.images, at, bitmap, columns)
+
     def split(self, columns: Sequence[ValueSize]) -> Iterator[Self]:
         """Yield an event for each row."""
         at = 0
@@ -146,12 +161,12 @@ class Rows:
         bitmap = sum(1 << number for number in kept).to_bytes(len(bitmap), "little")
         return replace(self, bitmaps=(bitmap, *self.bitmaps[1:]), images=before + self.images[at:])
 
-    def render(self) -> bytes:
-        """Serialize the event, with the end-of-statement flag set."""
+    def render(self, *, ends_statement: bool = True) -> bytes:
+        """Serialize the event."""
         event = bytearray(self.head + b"".join(self.bitmaps) + self.images)
         time, _, server, _, position, flags = EVENT_HEAD.unpack_from(event)
         EVENT_HEAD.pack_into(event, 0, time, self.change, server, len(event) + CHECKSUM, position, flags)
-        event[EVENT_HEAD.size + 6] |= _ENDS_STATEMENT
+        event[_FLAGS] = event[_FLAGS] & ~_ENDS_STATEMENT | ends_statement
         return bytes(event) + zlib.crc32(event).to_bytes(CHECKSUM, "little")
 
 

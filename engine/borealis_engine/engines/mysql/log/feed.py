@@ -5,8 +5,9 @@ backtrack. If the channel breaks, this server never resumes replication.
 """
 
 import asyncio
-from collections.abc import AsyncIterator
-from contextlib import aclosing, asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Iterator
+from contextlib import aclosing, asynccontextmanager, contextmanager, suppress
+from functools import partial
 from typing import Final
 
 from borealis_engine.contract.volume import Epoch, Lsn
@@ -21,7 +22,9 @@ from borealis_engine.engines.mysql.formats.records import SKIPPABLE, Kind, LogMa
 from borealis_engine.engines.mysql.log.applier import Applier
 from borealis_engine.engines.mysql.log.channel import DumpChannel
 from borealis_engine.engines.mysql.log.comparison import ReplicaComparison
+from borealis_engine.engines.mysql.log.duplicates import DIVIDED, EventDivider
 from borealis_engine.engines.mysql.log.reapplier import Reapplier
+from borealis_engine.engines.mysql.sql.keyless import has_key
 from borealis_engine.engines.mysql.sql.session import Sessions
 from borealis_engine.service.host.errors import InstanceError, ServerDied
 from borealis_engine.volume.client.errors import LogGone
@@ -69,6 +72,7 @@ class BinlogFeed:
         self._head: bytearray | None = None  # the start of the current record, until it is forwarded
         self._last: Gtid | None = None  # the last transaction sent on this channel
         self._unmarked: Gtid | None = None  # the last complete transaction, until it is recorded in `Marks`
+        self._divider: EventDivider | None = None  # of the current transaction, if it is large
         self._files = 0  # count of source binlog files announced to mysqld
         self._statements = 0  # count of transactions that contain statements, such as DDL
 
@@ -196,16 +200,18 @@ class BinlogFeed:
         marks = self.applier.marks
         end = Lsn(marks.sent - self._window)
         if marks.applied < end:
-            await self._hold_until(end)
+            with self._holding():
+                await self.applier.await_applied(end)
         elif self.records.durable - marks.applied <= self._window:
             self.records.needed_from = Lsn(0)
 
-    async def _hold_until(self, end: Lsn) -> None:
-        """Wait until the log up to `end` is applied. Meanwhile, ask the volume to retain the unapplied log."""
+    @contextmanager
+    def _holding(self) -> Iterator[None]:
+        """Declare that the feed waits for replay and reads nothing, and ask the volume to retain the unapplied log."""
         self.records.needed_from = self.applier.marks.applied
         self.records.is_held = True
         try:
-            await self.applier.await_applied(end)
+            yield
         finally:
             self.records.is_held = False
 
@@ -216,7 +222,7 @@ class BinlogFeed:
             if part.first:
                 self._head = bytearray()
             if part.kind == Kind.TRANSACTION:
-                self._add_events(part)
+                await self._add_events(part)
             else:
                 await self._handle_control_record(part)
             self._handled = part.end or self._handled
@@ -231,17 +237,15 @@ class BinlogFeed:
         self.received = self._parser.fed
         await self._require_channel().flush()
 
-    def _add_events(self, part: RecordPart) -> None:
+    async def _add_events(self, part: RecordPart) -> None:
         channel = self._require_channel()
-        if self._head is None:
-            channel.add(part.data)
-        else:
-            events = self._head + part.data if self._head else part.data
+        events = memoryview(self._head + part.data) if self._head else part.data
+        if self._head is not None:
             if len(events) < GTID_BYTES and part.end is None:
                 self._head = bytearray(events)
                 return
-            self._begin(parse_gtid(memoryview(events)), channel)
-            channel.add(memoryview(events))
+            self._begin(parse_gtid(events), channel)
+        channel.add(await self._divider.divide(events) if self._divider else events)
         self._unmarked = self._unmarked if part.end is None else self._last
 
     def _begin(self, gtid: Gtid, channel: DumpChannel) -> None:
@@ -252,6 +256,7 @@ class BinlogFeed:
         """
         last, self._last = self._last, gtid
         self._head = None
+        self._divider = EventDivider(partial(has_key, self._sessions)) if gtid.size >= DIVIDED.start else None
         self._statements += gtid.has_statement
         if last is None or (gtid.server, gtid.sequence) != (last.server, last.sequence + 1):
             self._files += 1
@@ -275,11 +280,12 @@ class BinlogFeed:
             self.comparison.note_checksums(body)
             return
         await self._flush()
-        if part.kind == Kind.PROOF:
-            await self._hold_until(self._handled)
-            await self.comparison.check_definitions(body)
-        elif await self.applier.apply_all():
-            await self.comparison.begin(body, lambda: self._statements)
+        with self._holding():
+            if part.kind == Kind.PROOF:
+                await self.applier.await_applied(self._handled)
+                await self.comparison.check_definitions(body)
+            elif await self.applier.apply_all():
+                await self.comparison.begin(body, lambda: self._statements)
 
     def _require_channel(self) -> DumpChannel:
         if self._channel is None:

@@ -97,7 +97,8 @@ class Reapplication:
         if event[4] == QUERY:
             context = read_context(event)
             await self._session.rows(
-                "set sql_mode = %s, time_zone = %s", (context.sql_mode, context.time_zone or "+00:00")
+                "set sql_mode = %s, time_zone = %s, lc_time_names = %s",
+                (context.sql_mode, context.time_zone or "+00:00", context.locale),
             )
 
     async def _leave_out(self, event: bytes) -> None:

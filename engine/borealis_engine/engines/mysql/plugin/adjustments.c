@@ -5,7 +5,7 @@
 #include "innodb.h"
 #include "words.h"
 
-static struct variable *sql_mode, *time_zone, *generates_key, *quotes_names, *old_alter_table;
+static struct variable *sql_mode, *time_zone, *locale, *generates_key, *quotes_names, *old_alter_table;
 /* The values before the outermost statement: CREATE TABLE ... SELECT may call a function that creates a temporary table. */
 static __thread struct {
   bool is_filled, generates_key, quotes_names;
@@ -18,15 +18,18 @@ static struct variable *find(const char *name) { return mysqld_variable(name, st
 bool find_variables(void) {
   sql_mode = find("sql_mode");
   time_zone = find("time_zone");
+  locale = find("lc_time_names");
   generates_key = find("sql_generate_invisible_primary_key");
   quotes_names = find("sql_quote_show_create");
   old_alter_table = find("old_alter_table");
-  return sql_mode && time_zone && generates_key && quotes_names && old_alter_table;
+  return sql_mode && time_zone && locale && generates_key && quotes_names && old_alter_table;
 }
 
 unsigned long long read_sql_mode(struct thread *thread) {
   return *(unsigned long long *)mysqld_session_value(sql_mode, thread);
 }
+
+const void *read_locale(struct thread *thread) { return *(const void **)mysqld_session_value(locale, thread); }
 
 bool alters_by_copy(struct thread *thread) { return *(bool *)mysqld_session_value(old_alter_table, thread); }
 
@@ -34,7 +37,12 @@ const void *log_time_zone(struct thread *thread) { return mysqld_show_value(time
 
 /* Other engines are still refused: InnoDB is no substitute for BLACKHOLE, FEDERATED or MERGE. */
 static bool names_replaceable_engine(struct text query) {
-  return mentions(query, "\nmyisam\nmemory\nheap\n") && !mentions(query, "\nmrg_myisam\n");
+  while (skip_to_word(&query, "engine")) {
+    take_word(&query, "=");
+    if (!take_word(&query, "'") && !take_word(&query, "`")) take_word(&query, "\"");
+    if (take_word(&query, "myisam") || take_word(&query, "memory") || take_word(&query, "heap")) return true;
+  }
+  return false;
 }
 
 static bool may_number_rows(struct text query) { return mentions(query, "\nauto_increment\nserial\n"); }

@@ -6,6 +6,7 @@
 
 bool find_variables(void);
 unsigned long long read_sql_mode(struct thread *);
+const void *read_locale(struct thread *); /* the identity of lc_time_names */
 bool alters_by_copy(struct thread *);
 const void *log_time_zone(struct thread *); /* returns the zone's identity, and has the statement's events name the zone */
 

@@ -4,11 +4,11 @@ mysqld has parsed a statement before it comes here, so this relies on its gramma
 """
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import pairwise, takewhile
 from typing import Final, TypeAlias
 
-from borealis_engine.engines.mysql.plugin.lexer import Token, TokenKind
+from borealis_engine.engines.mysql.plugin.lexer import Token, TokenKind, split_code
 
 Code: TypeAlias = Sequence[Token]
 # Reserved words, so no column has such a name without quotes
@@ -31,6 +31,7 @@ class Column:
     required: bool  # NOT NULL
     default: Code  # an expression in parentheses
     stored: Code  # the expression of a stored generated column
+    virtual: Code
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -107,6 +108,23 @@ def parse_table(code: Code, selected: str) -> TableDefinition | None:
     )
 
 
+def include_virtual(table: TableDefinition, present: Sequence[PresentColumn]) -> TableDefinition:
+    """Return `table` with each virtual column's expression appended to the stored columns and checks that use it."""
+    virtual: dict[str, Code] = {column.name: split_code(column.expression) for column in present if not column.stored}
+    virtual |= {column.name: column.virtual for column in table.columns}
+
+    def extend(expression: Code) -> Code:
+        unused = dict(virtual)
+        whole = list(expression)
+        for token in whole:  # it grows
+            if used := unused.pop(token.name.lower(), ()):
+                whole += Token(TokenKind.SIGN, ",", 0), *used
+        return whole
+
+    columns = [replace(column, stored=extend(column.stored)) if column.stored else column for column in table.columns]
+    return replace(table, columns=columns, checks=[extend(check) for check in table.checks])
+
+
 def split_list(code: Code) -> Iterator[Code]:
     """Yield the items of a comma-separated list of tokens."""
     begin = 0
@@ -165,4 +183,5 @@ def _parse_column(code: Code, was: str | None) -> Column:
         required="null" in own and code[own["null"] - 1].key == "not",
         default=[token for each in defaults for token in each],
         stored=enclosed(code, own["as"] + 1) if "as" in own and "stored" in own else (),
+        virtual=enclosed(code, own["as"] + 1) if "as" in own and "stored" not in own else (),
     )

@@ -12,7 +12,7 @@ from borealis_engine.engines.mysql.plugin.frames import Edit
 from borealis_engine.engines.mysql.plugin.lexer import Token, TokenKind, split_tokens
 from borealis_engine.engines.mysql.plugin.present import read_columns
 from borealis_engine.engines.mysql.plugin.questions import Question
-from borealis_engine.engines.mysql.sql.aurora import HOST_STATUS, HOST_STATUS_QUERY
+from borealis_engine.engines.mysql.sql.aurora import HOST_STATUS, HOST_STATUS_QUERY, STATUS_VIEW
 from borealis_engine.engines.mysql.sql.session import Sessions
 
 _SUBSTITUTED: Final = ("myisam", "memory", "heap")
@@ -71,9 +71,12 @@ def _edit_host_status(statement: _FirstStatement) -> list[Edit]:
     found = [at for at in range(len(names)) if names[at : at + 3] == ["information_schema", ".", HOST_STATUS]]
     if not found:
         return []
-    edits = [statement.edit(0, f"with {HOST_STATUS} as ({HOST_STATUS_QUERY}) select")]
+    if any(token.key == "?" for token in statement.code):  # mysqld accepts no parameter in a query that was replaced
+        return [each for at in found for each in (statement.edit(at, "mysql"), statement.edit(at + 2, STATUS_VIEW))]
+    name = statement.code[found[0] + 2].name
+    edits = [statement.edit(0, f"with {name} as ({HOST_STATUS_QUERY}) select")]
     for at in found:
-        edits += statement.edit(at, ""), statement.edit(at + 1, ""), statement.edit(at + 2, HOST_STATUS)
+        edits += statement.edit(at, ""), statement.edit(at + 1, ""), statement.edit(at + 2, name)
     return edits
 
 

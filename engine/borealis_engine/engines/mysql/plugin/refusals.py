@@ -105,6 +105,23 @@ def explain_expressions(table: TableDefinition) -> str:
     return ""
 
 
+def explain_locale(code: Code) -> str:
+    """Return why the definition of a table or an index must not call MONTHNAME or DAYNAME, or an empty string.
+
+    In a table, they keep the lc_time_names of whichever session has opened it. DATE_FORMAT reads it for each row.
+    """
+    if not {token.key for token in code[1:3]} & {"table", "index"}:
+        return ""
+    declared = list(takewhile(lambda token: token.key not in ("select", "with"), code))
+    for function, specifier in (("monthname", "%M"), ("dayname", "%W")):
+        if _calls(declared, function):
+            return (
+                f"{REFUSES} could compute {function.upper()}() in another language. Instead, use "
+                f"DATE_FORMAT(day, '{specifier}')"
+            )
+    return ""
+
+
 def may_depend_on_zone(table: TableDefinition) -> bool:
     """Return whether a CREATE or ALTER TABLE, parsed as `table`, might depend on the session's time zone.
 

@@ -16,6 +16,7 @@ from borealis_engine.engines.mysql.formats.row_events import REORDERING
 from borealis_engine.engines.mysql.plugin.definitions import PresentColumn, TableDefinition
 from borealis_engine.engines.mysql.plugin.present import read_columns
 from borealis_engine.engines.mysql.plugin.questions import Question
+from borealis_engine.engines.mysql.plugin.transactions import read_dependencies
 from borealis_engine.engines.mysql.sql.session import LOCK_TIMEOUT, MysqlRefusal, Session, Sessions
 from borealis_engine.service.host.errors import ServerDied, StatementFailed
 
@@ -66,6 +67,8 @@ class RowOrder:
                     obstacle = "is not empty"
                 elif not self._question.may_alter(place[0]):
                     obstacle = "is not in a selected database on which you have the ALTER privilege"
+                elif "time_zone" in await read_dependencies(self._sessions, *place):
+                    obstacle = "has an index that depends on the time zone"
                 else:
                     obstacle = await _reorder(session, place)
             except MysqlRefusal as error:
@@ -110,6 +113,10 @@ async def _lock_if_empty(session: Session, place: tuple[str, str]) -> bool:
     return not await session.rows(f"select 1 from {quote_name(*place)} limit 1")
 
 
+async def _count_writes(session: Session, place: tuple[str, str]) -> int:
+    return sum(count for (count,) in await session.rows(_WRITES, place))
+
+
 async def _reorder(session: Session, place: tuple[str, str]) -> str:
     """Rewrite the rows, and lock the table for reading. After an obstacle, the caller must close the session."""
     name = quote_name(*place)
@@ -125,17 +132,19 @@ async def _reorder(session: Session, place: tuple[str, str]) -> str:
         return "has a trigger"
     names = ", ".join(quote_name(column.name) for column in columns if not column.expression)
     checksum = await session.rows(f"checksum table {name}")
-    earlier_writes = await session.rows(_WRITES, place)
+    earlier_writes = await _count_writes(session, place)
     await session.rows(f"create temporary table {_COPY} select {names} from {name} use index ()")
     await session.rows(f"delete from {name}")
     await session.rows(f"insert into {name} ({names}) select {names} from {_COPY}")
     await session.rows(REORDERING.decode())
     if await session.rows(f"checksum table {name}") != checksum:
         return "has values that would change in a copy"
+    if await _count_writes(session, place) == earlier_writes:
+        return "is not instrumented in the performance schema"
     await session.rows("commit")
     await session.rows("set autocommit = 1")
-    writes = await session.rows(_WRITES, place)
-    if writes == earlier_writes:
-        return "is not instrumented in the performance schema"
+    # The client's statement may yet fail. An older snapshot must then get an error, or it would see updated rows twice
+    await session.rows(f"alter table {name} force, algorithm = copy")
+    writes = await _count_writes(session, place)
     await _lock(session, place, "read")  # MySQL cannot downgrade a lock, so another session may write first
-    return "" if await session.rows(_WRITES, place) == writes else IN_USE
+    return "" if await _count_writes(session, place) == writes else IN_USE

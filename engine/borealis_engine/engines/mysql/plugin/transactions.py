@@ -17,6 +17,7 @@ SETTINGS: Final = {  # that affect the evaluation of a parsed expression, with t
     "ALLOW_INVALID_DATES": 1 << 25,
     "PAD_CHAR_TO_FULL_LENGTH": 1 << 31,
     "TIME_TRUNCATE_FRACTIONAL": 1 << 32,
+    "lc_time_names": 1 << 62,
     "time_zone": 1 << 63,
 }
 _FOR_DATES: Final = ("NO_ZERO_IN_DATE", "NO_ZERO_DATE", "ALLOW_INVALID_DATES", "TIME_TRUNCATE_FRACTIONAL")
@@ -36,25 +37,26 @@ async def explain_write(sessions: Sessions, question: bytes) -> str:
     differing = {name for name, bit in SETTINGS.items() if int(bits) & bit}
     if not differing:
         return ""
-    columns = await present.read_columns(sessions, database, table)
-    indexed, expressions = await present.read_indexed(sessions, database, table)
-    needed = await asyncio.to_thread(find_dependencies, columns, indexed, expressions)
-    if not (changed := sorted(differing & needed)):
+    if not (changed := sorted(differing & await read_dependencies(sessions, database, table))):
         return ""
     return (
-        f"{REFUSES} would compute a generated column or an index of {table} with another setting of "
-        f"{' and '.join(changed)}. Instead, keep sql_mode and time_zone unchanged from the first write of the "
+        f"{REFUSES} would compute a generated column, a check or an index of {table} with another setting of "
+        f"{' and '.join(changed)}. Instead, keep that setting unchanged from the first write of the "
         "transaction. That includes its triggers and routines, which have the sql_mode of their creation"
     )
 
 
-def find_dependencies(
+async def read_dependencies(sessions: Sessions, database: str, table: str) -> set[str]:
+    """Return the SETTINGS on which a table's stored generated columns, checks and index entries may depend."""
+    columns = await present.read_columns(sessions, database, table)
+    indexed, expressions = await present.read_indexed(sessions, database, table)
+    expressions += await present.read_checks(sessions, database, table)
+    return await asyncio.to_thread(_find_dependencies, columns, indexed, expressions)
+
+
+def _find_dependencies(
     columns: Sequence[PresentColumn], indexed: Collection[str], expressions: Sequence[str]
 ) -> set[str]:
-    """Return the SETTINGS on which a table's stored generated columns and index entries may depend.
-
-    `indexed` and `expressions` are the parts of its indexes.
-    """
     unread = {column.name: column for column in columns if column.expression}
     kept = [unread.pop(name) for name in list(unread) if unread[name].stored or name in indexed]
     pending = [*((each.expression, each.type) for each in kept), *((each, "") for each in expressions)]
@@ -73,6 +75,8 @@ def _list_dependencies(expression: str, result: str, columns: Sequence[PresentCo
     words = {token.key for token in code if token.key.isidentifier()}
     types = {column.type for column in columns if column.name in names}
     stamps = {column.name for column in columns if column.type == "timestamp"}
+    if words & {"date_format", "monthname", "dayname"}:
+        yield "lc_time_names"
     if "char" in types:
         yield "PAD_CHAR_TO_FULL_LENGTH"
     if any(map(_TEMPORAL.search, (result, *words))):

@@ -6,7 +6,13 @@ from dataclasses import dataclass
 from typing import Final
 
 from borealis_engine.engines.mysql.plugin import frames, grants, keys, refusals
-from borealis_engine.engines.mysql.plugin.definitions import Code, PresentColumn, TableDefinition, parse_table
+from borealis_engine.engines.mysql.plugin.definitions import (
+    Code,
+    PresentColumn,
+    TableDefinition,
+    include_virtual,
+    parse_table,
+)
 from borealis_engine.engines.mysql.plugin.lexer import split_code
 from borealis_engine.engines.mysql.plugin.logged_text import explain_routine, explain_selection, find_garbled
 from borealis_engine.engines.mysql.plugin.present import read_checks, read_columns
@@ -16,7 +22,9 @@ from borealis_engine.engines.mysql.plugin.selections import list_sources, list_t
 from borealis_engine.engines.mysql.plugin.transactions import explain_preparation
 from borealis_engine.engines.mysql.sql.session import Sessions
 
-_DATABASE: Final = "select 1 from information_schema.schemata where schema_name = %s"
+_MATCHES: Final = """
+    select schema_name = %s from information_schema.schemata where schema_name = %s or schema_name like %s
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -25,7 +33,8 @@ class ClusterTerms:
 
     # Whether the plugin of every replica has `adjust_applier`, which those of release 0.4.0 lack
     adjusts_appliers: Callable[[], bool] = lambda: True
-    refuses_keyless_xa: bool = True  # programs of a database from an earlier release may rely on such transactions
+    # False if an earlier release has created the database. Its programs may rely on mostly harmless statements
+    is_new: bool = True
 
 
 class StatementCheck:
@@ -45,6 +54,8 @@ class StatementCheck:
         """
         question = self._question
         refusal, code, table = await question.compute(_read, question)
+        if self._terms.is_new and not refusal:
+            refusal = await question.compute(refusals.explain_locale, code)
         if refusal:
             return refusal
         match code[0].key:
@@ -53,7 +64,7 @@ class StatementCheck:
                 return await question.compute(refusals.explain_stopwords, code, enabled=bool(enabled))
             case "grant":
                 return await self._vet_grant(code)
-            case "xa" if self._terms.refuses_keyless_xa:
+            case "xa" if self._terms.is_new:
                 return await explain_preparation(self._sessions, question.client)
             case "create" | "alter" if SessionFact.LAX in question.facts and not self._terms.adjusts_appliers():
                 return refusals.STRICT_REPLICAS
@@ -64,14 +75,15 @@ class StatementCheck:
             if SessionFact.ALTERS_BY_COPY in self._question.facts and refusals.depends_on_algorithm(table):
                 return refusals.OTHER_ALGORITHM
             return await self._compare_with_table(table) or frames.KEYLESS
-        refusal = await self._question.compute(refusals.explain_zone, table, (), ())
+        refusal = await self._question.compute(_explain_computed, table, (), ())
         return refusal or await self._vet_creation(code, table)
 
     async def _vet_grant(self, code: Code) -> str:
         at = await self._question.compute(grants.find_pattern, code)
-        if at is None or await self._sessions.rows(_DATABASE, (code[at].name,)):
+        if at is None:
             return ""
-        return grants.explain_pattern(code[at].name)
+        matches = await self._sessions.rows(_MATCHES, 3 * [code[at].name])
+        return grants.explain_pattern(code[at].name, [is_equal for (is_equal,) in matches])
 
     async def _vet_creation(self, code: Code, table: TableDefinition) -> str:
         question = self._question
@@ -105,7 +117,7 @@ class StatementCheck:
             expressions = [column.expression for column in present if column.stored]
             expressions += await read_checks(self._sessions, *place)
             # In a thread even for a short statement: the expressions of the table may be long
-            if refusal := await asyncio.to_thread(refusals.explain_zone, table, present, expressions):
+            if refusal := await asyncio.to_thread(_explain_computed, table, present, expressions):
                 return refusal
         return await self._check_numbering(table, present) if refusals.numbers_rows(table, present) else ""
 
@@ -122,6 +134,11 @@ class StatementCheck:
         if obstacle and refusal:
             return f"{refusal}. An empty table needs none of this, but this one {obstacle}"
         return obstacle and refusals.explain_unknown_order(obstacle)
+
+
+def _explain_computed(table: TableDefinition, present: Sequence[PresentColumn], expressions: Sequence[str]) -> str:
+    whole = include_virtual(table, present)
+    return refusals.explain_expressions(whole) or refusals.explain_zone(whole, present, expressions)
 
 
 def _read(question: Question) -> tuple[str, Code, TableDefinition | None]:

@@ -39,12 +39,17 @@ static struct text drop_blanks(struct text text) {
 
 static bool is_of_name(unsigned char byte) { return isalnum(byte) || byte == '_' || byte == '$' || byte > 127; }
 
-bool has_word(struct text query, const char *word) {
+bool has_word(struct text query, const char *word) { return skip_to_word(&query, word); }
+
+bool skip_to_word(struct text *text, const char *word) {
+  const struct text query = *text;
   const size_t size = strlen(word);
   for (size_t at = 0; at + size <= query.size; at++) {
     if ((query.bytes[at] | 0x20) != *word || !begins_with(drop(query, at), word)) continue;
     const bool is_continued = at + size < query.size && is_of_name(query.bytes[at + size]);
-    if (!is_continued && !(at && is_of_name(query.bytes[at - 1]))) return true;
+    if (is_continued || (at && is_of_name(query.bytes[at - 1]))) continue;
+    *text = drop(query, at + size);
+    return true;
   }
   return false;
 }

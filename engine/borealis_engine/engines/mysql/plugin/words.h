@@ -7,6 +7,7 @@
 bool mentions(struct text query, const char *lines);
 
 bool has_word(struct text query, const char *word); /* in any case, and not as a part of a longer name */
+bool skip_to_word(struct text *text, const char *word); /* the same, and removes all up to the end of the word */
 
 /* Remove spaces, comments and then `word` from the beginning of a text, in any case. Return whether it was there. */
 bool take_word(struct text *text, const char *word);

@@ -8,13 +8,14 @@
 #include "server.h"
 
 #define OTHER_ZONE (1ULL << 63) /* beside the bits of sql_mode, as in transactions.py */
+#define OTHER_LOCALE (1ULL << 62)
 enum { PLACE_SIZE = 2 * NAME_SIZE };
 
 /* The settings that a replica may have for the transaction. There are several, because a statement may change no row. */
 static __thread struct {
   bool is_in_statement; /* that has set these fields */
   unsigned long long sql_mode, uncertain;
-  const void *zone;
+  const void *zone, *locale;
   char first_table[PLACE_SIZE]; /* its BEFORE trigger may write the first row */
 } logged;
 static _Atomic unsigned long long definitions;
@@ -24,7 +25,8 @@ void note_statement_boundary(void) { logged.is_in_statement = false; }
 
 static unsigned long long find_differences(struct thread *thread) {
   const unsigned long long zone = log_time_zone(thread) == logged.zone ? 0 : OTHER_ZONE;
-  return logged.uncertain | (read_sql_mode(thread) ^ logged.sql_mode) | zone;
+  const unsigned long long locale = read_locale(thread) == logged.locale ? 0 : OTHER_LOCALE;
+  return logged.uncertain | (read_sql_mode(thread) ^ logged.sql_mode) | zone | locale;
 }
 
 /* Return false, and do nothing, if the transaction has logged something or the statement is about to. */
@@ -33,6 +35,7 @@ static bool begin_logging(struct thread *thread) {
   logged.is_in_statement = true;
   logged.sql_mode = read_sql_mode(thread);
   logged.zone = log_time_zone(thread);
+  logged.locale = read_locale(thread);
   logged.uncertain = 0;
   *logged.first_table = 0;
   return true;

@@ -1,6 +1,6 @@
-/* Refuses a write for which replicas would compute other generated columns or index entries.
+/* Refuses a write for which replicas would compute other generated columns, checks or index entries.
 
-   Row events have no sql_mode and no time zone. A replica uses those of the transaction's first row, or of its last
+   Row events have no sql_mode, time zone or locale. A replica uses those of the transaction's first row, or of its last
    savepoint. If a later statement or a trigger has others, the agent decides whether the table depends on the difference
    (transactions.py). A write under unchanged settings costs one comparison. */
 #ifndef BOREALIS_WRITES_H

@@ -16,8 +16,10 @@ HOST_STATUS: Final = "replica_host_status"
 HOST_STATUS_QUERY: Final = (
     "select SERVER_ID, SESSION_ID, cast(null as double) CPU, cast(null as double) REPLICA_LAG_IN_MILLISECONDS, "
     "1 IS_CURRENT, now(6) LAST_UPDATE_TIMESTAMP from json_table(@@borealis_instances, '$[*]' columns "
-    "(SERVER_ID varchar(100) charset utf8mb3 path '$[0]', SESSION_ID varchar(100) charset utf8mb3 path '$[1]')) j"
+    "(SERVER_ID varchar(100) charset utf8mb4 path '$[0]', SESSION_ID varchar(100) charset utf8mb4 path '$[1]')) j"
 )
+STATUS_VIEW: Final = "ro_replica_status"  # in the schema mysql, with the same rows
+_INSTANCES_FUNCTION: Final = "borealis_instances"  # a view cannot read a variable
 _RETENTION: Final = "binlog retention hours"
 # The DBCluster is the only source of the retention, so the first procedure can merely confirm it
 _PROCEDURES: Final[Mapping[str, str]] = {
@@ -39,7 +41,16 @@ END""",
 SELECT '{_RETENTION}' AS name, NULLIF(@@binlog_expire_logs_seconds DIV 3600, 0) AS value,
   'spec.binlogRetention of the DBCluster, in whole hours' AS description""",
 }
-_PRESENT: Final = "select routine_name from information_schema.routines where routine_schema = 'mysql'"
+_OBJECTS: Final[Mapping[str, str]] = {
+    **{name: f"PROCEDURE mysql.{name}{rest}" for name, rest in _PROCEDURES.items()},
+    _INSTANCES_FUNCTION: f"FUNCTION mysql.{_INSTANCES_FUNCTION}() RETURNS JSON NO SQL RETURN @@borealis_instances",
+    STATUS_VIEW: f"VIEW mysql.{STATUS_VIEW} AS "
+    + HOST_STATUS_QUERY.replace("@@borealis_instances", f"mysql.{_INSTANCES_FUNCTION}()"),
+}
+_PRESENT: Final = """
+    select routine_name from information_schema.routines where routine_schema = 'mysql'
+    union all select table_name from information_schema.views where table_schema = 'mysql'
+"""
 
 
 def list_instances(topology: Topology, *, is_writer: bool) -> list[tuple[str, str]]:
@@ -59,7 +70,9 @@ async def show_topology(sessions: Sessions, topology: Topology, *, is_writer: bo
     await sessions.rows(statement, (topology.instance, not is_writer, instances))
 
 
-async def create_procedures(session: Session) -> None:
-    """Create the procedures that the database lacks, in a session whose statements are logged."""
-    for name in sorted(_PROCEDURES.keys() - {name for (name,) in await session.rows(_PRESENT)}):
-        await session.rows(f"CREATE DEFINER = {AGENT_ACCOUNT} PROCEDURE mysql.{name}{_PROCEDURES[name]}")
+async def create_objects(session: Session) -> None:
+    """Create the routines and the view that the database lacks, in a session whose statements are logged."""
+    present = {name for (name,) in await session.rows(_PRESENT)}
+    for name, definition in _OBJECTS.items():
+        if name not in present:
+            await session.rows(f"CREATE DEFINER = {AGENT_ACCOUNT} {definition}")

@@ -23,6 +23,14 @@ _KEYLESS: Final = f"""
 """
 
 
+async def has_key(sessions: Sessions, database: str, table: str) -> bool:
+    """Return whether a table exists and has a primary key."""
+    query = (
+        "select 1 from information_schema.columns where table_schema = %s and table_name = %s and column_key = 'PRI'"
+    )
+    return bool(await sessions.rows(query, (database, table)))
+
+
 async def find_keyless(sessions: Sessions) -> tuple[str, ...]:
     """Return the names of the first few tables without a primary key, followed by "N more" if there are others."""
     found = await sessions.rows(_KEYLESS)

@@ -13,7 +13,7 @@ from typing import Final
 from borealis_engine.contract.mysql_names import quote_name
 from borealis_engine.contract.names import SUPERUSER
 from borealis_engine.contract.status import DatabaseSpec
-from borealis_engine.engines.mysql.sql.aurora import create_procedures
+from borealis_engine.engines.mysql.sql.aurora import create_objects
 from borealis_engine.engines.mysql.sql.declared import MysqlCatalog
 from borealis_engine.engines.mysql.sql.dropping import CREATE_PROCEDURE, LACKS_PROCEDURE
 from borealis_engine.engines.mysql.sql.keyless import watch_keyless
@@ -64,7 +64,7 @@ class MysqlProvisioner:
                 if spec.database_name:
                     await session.rows(f"create database if not exists {quote_name(spec.database_name)}")
                 await session.rows(f"insert into {STATE} values (%s, %s)", (CREATED, spec.database_name))
-            await create_procedures(session)
+            await create_objects(session)
             if not spec.inherited:
                 await self._set_master(session, spec)
 
