@@ -11,15 +11,19 @@ from borealis_engine.contract.topology import Topology
 from borealis_engine.engines.mysql.sql.schema import AGENT_ACCOUNT
 from borealis_engine.engines.mysql.sql.session import Session, Sessions
 
-WRITER: Final = "MASTER_SESSION_ID"
 HOST_STATUS: Final = "replica_host_status"
-HOST_STATUS_QUERY: Final = (
-    "select SERVER_ID, SESSION_ID, cast(null as double) CPU, cast(null as double) REPLICA_LAG_IN_MILLISECONDS, "
-    "1 IS_CURRENT, now(6) LAST_UPDATE_TIMESTAMP from json_table(@@borealis_instances, '$[*]' columns "
-    "(SERVER_ID varchar(100) charset utf8mb4 path '$[0]', SESSION_ID varchar(100) charset utf8mb4 path '$[1]')) j"
-)
 STATUS_VIEW: Final = "ro_replica_status"  # in the schema mysql, with the same rows
-_INSTANCES_FUNCTION: Final = "borealis_instances"  # a view cannot read a variable
+_ROWS: Final = (
+    "select SERVER_ID, if(writes, 'MASTER_SESSION_ID', SERVER_ID) SESSION_ID, cast(null as double) CPU, "
+    "cast(null as double) REPLICA_LAG_IN_MILLISECONDS, 1 IS_CURRENT, now(6) LAST_UPDATE_TIMESTAMP from {}"
+    "json_table({}, "
+    "'$[*]' columns (SERVER_ID varchar(100) charset utf8mb4 path '$[0]', writes int path '$[1]')) instances"
+)
+HOST_STATUS_QUERY: Final = _ROWS.format("", "@@borealis_instances")
+# The view's definition also reaches servers that lack the variable: earlier releases, and replicas outside the cluster
+_VIEW_QUERY: Final = _ROWS.format(
+    "performance_schema.global_variables, ", "if(variable_name = 'borealis_instances', variable_value, '[]')"
+)
 _RETENTION: Final = "binlog retention hours"
 # The DBCluster is the only source of the retention, so the first procedure can merely confirm it
 _PROCEDURES: Final[Mapping[str, str]] = {
@@ -43,9 +47,7 @@ SELECT '{_RETENTION}' AS name, NULLIF(@@binlog_expire_logs_seconds DIV 3600, 0) 
 }
 _OBJECTS: Final[Mapping[str, str]] = {
     **{name: f"PROCEDURE mysql.{name}{rest}" for name, rest in _PROCEDURES.items()},
-    _INSTANCES_FUNCTION: f"FUNCTION mysql.{_INSTANCES_FUNCTION}() RETURNS JSON NO SQL RETURN @@borealis_instances",
-    STATUS_VIEW: f"VIEW mysql.{STATUS_VIEW} AS "
-    + HOST_STATUS_QUERY.replace("@@borealis_instances", f"mysql.{_INSTANCES_FUNCTION}()"),
+    STATUS_VIEW: f"VIEW mysql.{STATUS_VIEW} AS {_VIEW_QUERY}",
 }
 _PRESENT: Final = """
     select routine_name from information_schema.routines where routine_schema = 'mysql'
@@ -53,19 +55,19 @@ _PRESENT: Final = """
 """
 
 
-def list_instances(topology: Topology, *, is_writer: bool) -> list[tuple[str, str]]:
-    """Return the SERVER_ID and the SESSION_ID of each instance.
+def list_instances(topology: Topology, *, is_writer: bool) -> list[tuple[str, int]]:
+    """Return the name of each instance, with 1 for the writer and 0 for a reader.
 
     An instance reports its own change of role immediately. The operator notifies the others a moment later.
     """
     writers = {topology.instance} if is_writer else {topology.writer} - {topology.instance}
     names = sorted({topology.instance, topology.writer, *topology.readers} - {""})
-    return [(name, WRITER if name in writers else name) for name in names]
+    return [(name, int(name in writers)) for name in names]
 
 
 async def show_topology(sessions: Sessions, topology: Topology, *, is_writer: bool) -> None:
     """Set @@aurora_server_id, @@innodb_read_only and the rows of replica_host_status."""
-    instances = json.dumps(list_instances(topology, is_writer=is_writer))
+    instances = json.dumps(list_instances(topology, is_writer=is_writer), separators=(",", ":"))
     statement = "set global aurora_server_id = %s, global borealis_is_reader = %s, global borealis_instances = %s"
     await sessions.rows(statement, (topology.instance, not is_writer, instances))
 
