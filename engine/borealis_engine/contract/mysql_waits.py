@@ -2,6 +2,8 @@
 
 from typing import Final
 
+# Marks a query of INNODB_TRX or PROCESSLIST that reads no statement's text from them: see the plugin's conversions.h
+WITHOUT_TEXTS: Final = "/* borealis_without_texts */"
 # The transactions ahead of one transaction. The whole table has a row for each pair in a queue, and a join would build
 # it again for each outer row. Its `blocking_thread_id` names the waiter if that has made an implicit lock explicit
 ROW_HOLDERS: Final = """

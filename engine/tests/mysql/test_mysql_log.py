@@ -207,8 +207,7 @@ async def test_a_full_disk_is_not_blamed_on_the_transaction(monkeypatch, error, 
 
 async def test_replay_gets_time_to_go_on_before_the_sessions_beside_a_blocker_are_ended(monkeypatch):
     async def rows(query):
-        waiting = (1, "system user", "", "", "", 0, "Waiting for table metadata lock", "")
-        return [waiting] if query == "show processlist" else []
+        return [("Waiting for table metadata lock",)] if query == applier._STATES else []
 
     end_blockers = AsyncMock(side_effect=[True, False, True])
     monkeypatch.setattr(applier, "end_blockers", end_blockers)

@@ -4,6 +4,7 @@ import asyncio
 
 import pymysql
 import pytest
+from borealis_engine.contract.mysql_waits import WITHOUT_TEXTS
 from borealis_engine.contract.topology import Topology
 from borealis_engine.engines.mysql.creation import NEW_DEFAULTS
 from borealis_engine.engines.mysql.plugin import row_order
@@ -343,3 +344,18 @@ async def test_an_idle_applier_is_not_listed_as_a_query(source, servers):
     await succeed(source, "create table t (i int key)", "insert into t values (1)")
     [threads] = await (await catch_up(servers)).run("show processlist")
     assert {command for _, user, _, _, command, *_ in threads if user == "system user"} == {"Connect"}
+
+
+async def test_borealis_can_list_transactions_while_a_statement_has_text_that_those_lists_cannot_hold(source):
+    waits = """
+        select 1 from information_schema.innodb_trx join information_schema.processlist on id = trx_mysql_thread_id
+        where trx_state = 'LOCK WAIT'
+    """
+    await succeed(source, "create table t (b blob) select '' b")
+    with await asyncio.to_thread(source.connect, database="d") as holder:
+        for statement in ("begin", "delete from t"):
+            await asyncio.to_thread(holder.query, statement)
+        waiting = asyncio.create_task(succeed(source, b"update t set b = _binary'\xff'"))
+        await eventually(lambda: source.sessions.rows(waits), seconds=PATIENCE_S, every=0.3)  # InnoDB caches for 0.1 s
+        assert await succeed(source, waits + WITHOUT_TEXTS) == [(1,)]
+    await waiting

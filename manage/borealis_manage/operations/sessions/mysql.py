@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from borealis_engine.contract.mysql_names import PLAIN_XID, render_xid
-from borealis_engine.contract.mysql_waits import FLUSH_WAITS, ROW_HOLDERS
+from borealis_engine.contract.mysql_waits import FLUSH_WAITS, ROW_HOLDERS, WITHOUT_TEXTS
 
 from borealis_manage.errors import OperationFailed
 from borealis_manage.operations.sessions.metadata_locks import MetadataLock, find_waits
@@ -36,16 +36,16 @@ _SESSIONS: Final = f"""
         name = 'thread/sql/event_worker'
             or name = 'thread/sql/one_connection' and connection_type <> 'Socket' as is_client
     from performance_schema.threads t
-        left join information_schema.innodb_trx on trx_mysql_thread_id = t.processlist_id
+        left join information_schema.innodb_trx {WITHOUT_TEXTS} on trx_mysql_thread_id = t.processlist_id
         left join performance_schema.events_statements_current s
             on s.thread_id = t.thread_id and nesting_event_level = 0
         left join performance_schema.session_connect_attrs a
             on a.processlist_id = t.processlist_id and attr_name = 'program_name'
     where t.processlist_id <> connection_id()
 """
-_TRANSACTIONS: Final = """
+_TRANSACTIONS: Final = f"""
     select trx_id as id, trx_mysql_thread_id as session, trx_requested_lock_id as wanted_lock
-    from information_schema.innodb_trx order by trx_wait_started, trx_id
+    from information_schema.innodb_trx {WITHOUT_TEXTS} order by trx_wait_started, trx_id
 """
 _METADATA_LOCKS: Final = """
     select cast(coalesce(processlist_id, 0) as signed) as id,

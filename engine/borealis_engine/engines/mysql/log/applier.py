@@ -27,6 +27,7 @@ RETRY_S: Final = 10.0  # seconds between two attempts to apply a failing transac
 WAIT_S: Final = 0.1  # timeout in seconds of a single wait for a transaction
 _IDLE: Final = re.compile(r"Waiting for (source to send|an event from)|Replica has read all|Queueing|^$")
 _BLOCKED: Final = re.compile(r"Waiting for .*(lock|table flush)$")
+_STATES: Final = "select state from information_schema.processlist where user = 'system user'"
 _ROW_WAITS: Final = """
     select 1 from information_schema.innodb_trx join information_schema.processlist on id = trx_mysql_thread_id
     where trx_state = 'LOCK WAIT' and user = 'system user'
@@ -123,8 +124,7 @@ class Applier:
                 self._retried_at = now
                 self._retrying = asyncio.create_task(self._retry(number, gtid), name="the repetition of a transaction")
             return
-        threads = await sessions.rows("show processlist")
-        states = [state or "" for _, user, _, _, _, _, state, _ in threads if user == "system user"]
+        states = [state or "" for (state,) in await sessions.rows(_STATES)]
         if any(map(_BLOCKED.match, states)) or await sessions.rows(_ROW_WAITS):
             self.wait = Wait.QUERY
             self._blocked_at = min(self._blocked_at, now)

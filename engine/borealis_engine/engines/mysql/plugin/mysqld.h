@@ -11,7 +11,7 @@
 enum { PLUGIN_INTERFACE = 0x010B, AUDIT_INTERFACE = 0x0401, AUTHENTICATION_INTERFACE = 0x0201 };
 /* error numbers */
 enum { TOO_MANY_CONNECTIONS = 1040, ACCESS_DENIED = 1045, NOT_SUPPORTED = 1235, TLS_REQUIRED = 3159 };
-enum { LOCK_TIMEOUT = 1205, INTERRUPTED = 1317, QUERY_TIMEOUT = 3024 };
+enum { LOCK_TIMEOUT = 1205, INTERRUPTED = 1317, QUERY_TIMEOUT = 3024, CANNOT_CONVERT = 3854 };
 enum { OVER_TCP = 1, OVER_UNIX_SOCKET = 2, OVER_TLS = 4 };
 enum { ANSI = 1 << 18, NO_ENGINE_SUBSTITUTION = 1 << 30 }; /* bits of sql_mode */
 enum { QUOTE_SHOW_CREATE = 1 << 11 };                      /* a bit of the session's options */
@@ -193,6 +193,8 @@ bool mysqld_has_logged(const struct thread *) __asm__("_Z29trans_has_updated_tra
 void mysqld_visit_threads(void (*visit)(struct thread *, unsigned long), unsigned long argument)
     __asm__("_Z14do_for_all_thdPFvP3THDmEm");
 void mysqld_show_command(struct thread *, int command) __asm__("_ZN3THD11set_commandE19enum_server_command");
+typedef void error_handler(unsigned error, const char *message, int flags);
+extern error_handler *_Atomic mysqld_error_handler __asm__("error_handler_hook");
 extern struct plugin mysqld_innodb __asm__("builtin_innobase_plugin");
 void *mysqld_temporary_table(struct thread *, const char *database, const char *name)
     __asm__("_Z20find_temporary_tableP3THDPKcS2_"); /* NULL: the session has none of this name */

@@ -1,6 +1,7 @@
 /* Declares the library's plugins to mysqld. Their names must match host.py. */
 #include "adjustments.h"
 #include "boundaries.h"
+#include "conversions.h"
 #include "innodb.h"
 #include "logins.h"
 #include "privileges.h"
@@ -36,6 +37,7 @@ static int start(void *plugin __attribute__((unused))) {
 }
 
 static int stop(void *plugin __attribute__((unused))) {
+  stop_filtering_errors();
   restore_innodb_variables();
   release_services();
   return 0;
@@ -44,6 +46,7 @@ static int stop(void *plugin __attribute__((unused))) {
 static int notify(struct thread *thread, int event_class, const void *event) {
   if (event_class == TABLE_EVENTS) return on_table(thread, event);
   if (event_class == CONNECTION_EVENTS) {
+    filter_errors();
     forget_restrictions();
     forget_definitions();
     return on_connection(event);
