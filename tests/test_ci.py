@@ -61,8 +61,20 @@ def test_jobs_that_run_alone_do_not_interrupt_the_pairs_and_short_jobs_fill_the_
     assert [job.name for job in ordered] == ["make soak", "long.py", "short.py"]
 
 
+def list_targets():
+    """Return the jobs of all targets, as if every file had a test of MySQL."""
+    tests = (Outcome(test=str(path), verdict=Verdict.COLLECTED, starts_mysqld=True) for path in tracked())
+    return [job for job in jobs.list_jobs(tests) if job.target]
+
+
+def test_the_tests_of_mysql_run_again_on_the_later_series():
+    tests = (Outcome(test=f"{name}.py::one", verdict=Verdict.COLLECTED, starts_mysqld=name == "a") for name in "ab")
+    added = {job for job in jobs.list_jobs(tests) if job.target} - set(jobs.list_jobs([]))
+    assert added == {Job(target="test-files FILES=a.py MARKS=mysql MYSQL_SERIES=9.7", tier=Tier.NIGHTLY)}
+
+
 def test_the_recorded_seconds_are_of_jobs_that_exist():
-    known = {*map(str, tracked()), jobs.OPERATOR_TABLES.name, *(job.name for job in jobs.list_jobs([]))}
+    known = {*map(str, tracked()), jobs.OPERATOR_TABLES.name, *(job.name for job in list_targets())}
     assert {name.partition(" (")[0] for name in json.loads(jobs.SECONDS.read_text())} <= known
 
 
@@ -178,7 +190,7 @@ def test_a_job_that_outlasts_the_run_is_interrupted_and_left_out(play, monkeypat
 def list_recorded(suite):
     recorded = json.loads(jobs.SECONDS.read_text())
     files = [Job(file=str(path), tier=tier) for path in tracked() for tier in Tier]
-    return [job for job in (*jobs.list_jobs([]), *files) if job.name in recorded and job.tier in SUITES[suite]]
+    return [job for job in (*list_targets(), *files) if job.name in recorded and job.tier in SUITES[suite]]
 
 
 def test_the_recorded_gate_fits_into_fifty_minutes():

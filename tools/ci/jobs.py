@@ -16,13 +16,8 @@ BATCH_S: Final = 90  # of short jobs that share a pytest
 WHOLE_CLUSTER: Final = "local/tests/cluster/test_whole_cluster.py"
 SLOTS: Final = "engine/tests/agent/postgres/test_agent_slots.py"  # they depend on PostgreSQL's internals
 UNLOGGED: Final = "engine/tests/agent/postgres/test_agent_unlogged.py"  # as SLOTS
-BY_SERIES: Final = (  # they depend on MySQL's internals
-    "engine/tests/agent/mysql/test_agent_mysql_generated.py",
-    "engine/tests/mysql/plugin",
-    "engine/tests/search/test_binlog_search.py",
-    "local/tests/cluster/test_mysql_applications.py",
-    "manage/tests/importing/test_import_mysql.py",
-)
+ON_LATER_MYSQL: Final = "test-files FILES={} MARKS=mysql MYSQL_SERIES=9.7"
+OWN_SERIES: Final = ("e2e/", "tests/", "local/tests/cluster/test_mysql_upgrade")  # these choose their servers
 DRIVERS: Final = "clients,go,go-generated-keys"  # short parts of MySQL's installcheck, which share a cluster
 MYSQL_PARTS: Final = (DRIVERS, "sqlalchemy", "django", "sqlalchemy-more", "django-more")
 CORE_TARGETS: Final = ("test", "tour ENGINE=mysql", "tour ENGINE=postgresql")
@@ -51,7 +46,7 @@ NIGHTLY_TARGETS: Final = (
     *(f"installcheck MYSQL_SERIES=9.7 ENGINE=mysql PARTS={part}" for part in MYSQL_PARTS),
     "soak MINUTES=1 PG_MAJOR=19",
     "soak MINUTES=1 ENGINE=mysql MYSQL_SERIES=9.7",
-    *(f"test-files FILES={file} MYSQL_SERIES=9.7" for file in BY_SERIES),
+    "test-files FILES=engine/tests/search/test_binlog_search.py MYSQL_SERIES=9.7",
 )
 TARGETS: Final = {Tier.CORE: CORE_TARGETS, Tier.POOL: POOL_TARGETS, Tier.NIGHTLY: NIGHTLY_TARGETS}
 MARKS: Final = {Tier.CORE: "long and core", Tier.POOL: "long and not core and not nightly", Tier.NIGHTLY: "nightly"}
@@ -98,9 +93,13 @@ OPERATOR_TABLES: Final = Job(target="test-tables")  # the jobs of the operator's
 def list_jobs(collected: Iterable[Outcome]) -> list[Job]:
     """Return the jobs of all targets, and of the tests that `make test` leaves out."""
     files: dict[tuple[str, Tier], list[str]] = {}
+    of_mysql = set[str]()
     for outcome in collected:
+        if outcome.starts_mysqld and not outcome.file.startswith(OWN_SERIES):
+            of_mysql.add(outcome.file)
         files.setdefault((outcome.file, outcome.tier), []).append(outcome.test)
     targets = [Job(target=target, tier=tier) for tier in Tier for target in TARGETS[tier]]
+    targets += (Job(target=ON_LATER_MYSQL.format(file), tier=Tier.NIGHTLY) for file in sorted(of_mysql))
     return targets + [Job(file=file, tier=tier, tests=tuple(tests)) for (file, tier), tests in files.items()]
 
 

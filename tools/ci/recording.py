@@ -56,6 +56,7 @@ class Outcome:
     setup_seconds: float = 0.0
     cpu_seconds: float | None = None  # of all processes below pytest; None if the kernel does not count them
     tier: Tier = Tier.POOL
+    starts_mysqld: bool = False
 
     @property
     def file(self) -> str:
@@ -116,7 +117,8 @@ class Recorder:
     def pytest_collection_finish(self, session: pytest.Session) -> None:
         for item in session.items:
             tier = next(filter(item.get_closest_marker, Tier), Tier.POOL)
-            self._write(Outcome(test=item.nodeid, verdict=Verdict.COLLECTED, tier=tier))
+            starts_mysqld = item.get_closest_marker("mysql") is not None
+            self._write(Outcome(test=item.nodeid, verdict=Verdict.COLLECTED, tier=tier, starts_mysqld=starts_mysqld))
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         self._reports.setdefault(report.nodeid, []).append(report)

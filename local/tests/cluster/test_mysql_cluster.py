@@ -172,9 +172,13 @@ def test_a_dump_of_mysqldump_loads_unchanged(shop, mysql_binaries, flags):
     Clients(binaries=mysql_binaries, writer=shop.uri()).check_mysqldump(flags)
 
 
-def test_status_logs_and_report_know_the_engine(shop, run):
+def test_status_logs_and_report_know_the_engine(shop, run, mysql_binaries):
     status = json.loads(run("status", "shop", "-o", "json").stdout)
-    assert (status["engine"], status["engineVersion"], status["endpoint"][-5:]) == ("MySQL", "8.4", ":3306")
+    assert (status["engine"], status["engineVersion"], status["endpoint"][-5:]) == (
+        "MySQL",
+        mysql_binaries.major,
+        ":3306",
+    )
     assert "[System] [MY-010931] [Server]" in run("logs").stdout
     run("report", "--file", shop.scratch / "report.tgz")
     with tarfile.open(shop.scratch / "report.tgz") as archive:
