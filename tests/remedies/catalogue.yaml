@@ -739,6 +739,7 @@ messages:
   engine/engines/mysql/plugin/logged_text.py:
     CREATE TABLE: [rewrite-statement]
     SET: []
+    SET NAMES: [set-names]
   engine/engines/mysql/plugin/refusals.py:
     ALTER COLUMN: [rewrite-statement]
     ALTER TABLE: [rewrite-statement]

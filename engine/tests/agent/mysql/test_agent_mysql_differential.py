@@ -34,7 +34,7 @@ REASONS = (  # docs/guides/mysql.md lists them under "Refused statements"
     "could give the rows other AUTO_INCREMENT numbers", "in another time zone than the session", "with other stopwords",
     "would not get the character set of the temporary table", "would get another definition of the table",
     "with another setting of", "could wait forever for the row locks", "would ignore old_alter_table",
-    "another name, comment or type of the routine",
+    "another name, comment or type of the routine", "would misread a name",
 )  # fmt: skip
 
 

@@ -55,6 +55,10 @@ PROVABLE = (
     ),
     ("update padded set i = 2",),
     (
+        "create table places (p point not null srid 0, spatial key (p))",
+        *("insert into places values (point(1, 2)), (point(3, 4))", "delete from places where st_x(p) = 3"),
+    ),
+    (
         "create table notes (of_order int, foreign key (of_order) references orders (id) on delete cascade)",
         *("insert into orders values (5)", "insert into notes values (4), (5), (5)"),
         "delete o, n from orders o left join notes n on n.of_order = o.id where o.id = 5",
@@ -84,6 +88,7 @@ async def test_replay_goes_on_by_itself_where_each_row_has_the_outcome_of_the_wr
             await ask(writer, SPEC, *statements)
         await require_equal(pods, SPEC)
         assert reader.log().count("was applied row by row") == len(PROVABLE)
+        assert await ask(reader, SPEC, "select st_x(p) from places force index (p)") == [(1,)]
         assert await ask(reader, SPEC, "select @@super_read_only") == [(1,)]
         await ask(writer, SPEC, DELETE.format(4), "insert into t values (3)")
         await writer.kill()

@@ -237,6 +237,15 @@ async def test_a_routine_whose_head_the_binlog_would_alter_is_refused(source):
     await succeed(source, *routines[:2])
 
 
+async def test_views_and_accounts_get_names_beyond_ascii_only_in_utf8(source):
+    harmless = ("create view v as select 1 é", "create table é (i int)", "create user u identified by 'é'")
+    altered = ("create view vé as select 1", "alter view v (é) as select 2", "create user é", "grant select on é to u")
+    await succeed(source, *harmless, charset="latin1")
+    assert codes(await source.run(*altered, database="d", charset="latin1")) == [1235] * len(altered)
+    await succeed(source, *altered)
+    await succeed(source, "revoke select on é from u", "drop user é", "drop view vé", "drop table é", charset="latin1")
+
+
 async def test_a_change_of_columns_names_its_algorithm_under_old_alter_table(source):
     convert = "alter table t convert to character set latin1"
     done = await source.run(

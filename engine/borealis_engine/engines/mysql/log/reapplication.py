@@ -32,6 +32,7 @@ from borealis_engine.engines.mysql.formats.row_events import (
 )
 from borealis_engine.engines.mysql.log.doubts import Doubts
 from borealis_engine.engines.mysql.sql.active_sessions import hide_literals
+from borealis_engine.engines.mysql.sql.keyless import has_key
 from borealis_engine.engines.mysql.sql.session import MysqlRefusal, Session
 
 NOT_FOUND = 1032
@@ -46,6 +47,10 @@ _GENERATED: Final = """
     select ordinal_position - 1 from information_schema.columns
     where table_schema = %s and table_name = %s and generation_expression <> ''
 """
+_SPATIAL: Final = """
+    select index_name from information_schema.statistics
+    where table_schema = %s and table_name = %s and index_type = 'SPATIAL' and is_visible = 'YES'
+"""
 _CASCADES: Final = """
     select 1 from information_schema.referential_constraints
     where constraint_schema = %s and table_name = %s and delete_rule = 'CASCADE'
@@ -54,6 +59,15 @@ _CASCADES: Final = """
 
 class NotReapplied(Exception):
     """A transaction cannot be applied with the same outcome as on the writer. The message contains no row data."""
+
+
+class SpatialSearch(Exception):
+    """mysqld might search a table without a key through a spatial index, in which it never finds a row."""
+
+    def __init__(self, table: tuple[str, str], index: str) -> None:
+        super().__init__(table, index)
+        self.table = table
+        self.index = index
 
 
 class Reapplication:
@@ -118,6 +132,9 @@ class Reapplication:
         if self._leniency is Leniency.SKIP:
             self._doubts.add_rows(self._gtid, table, rows, "skipped")
             return
+        if rows.change is not RowChange.INSERT and not await has_key(self._session, *table.name):
+            for (index,) in await self._session.rows(_SPATIAL, table.name):
+                raise SpatialSearch(table.name, index)
         try:
             singles = await asyncio.to_thread(list, rows.split(table.read_columns()))
         except RowsUnreadable:

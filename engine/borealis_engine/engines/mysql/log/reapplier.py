@@ -3,16 +3,17 @@
 import asyncio
 import logging
 from collections.abc import AsyncGenerator, AsyncIterator
-from contextlib import aclosing, asynccontextmanager, nullcontext, suppress
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager, nullcontext, suppress
 from typing import Final
 
+from borealis_engine.contract.mysql_names import quote_name
 from borealis_engine.contract.status import Leniency
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.engines.mysql.formats.binlog import GTID, is_executed, parse_gtid
 from borealis_engine.engines.mysql.formats.records import Kind, RecordParser
 from borealis_engine.engines.mysql.formats.row_events import EventSplitter
 from borealis_engine.engines.mysql.log.doubts import Doubts
-from borealis_engine.engines.mysql.log.reapplication import NotReapplied, Reapplication
+from borealis_engine.engines.mysql.log.reapplication import NotReapplied, Reapplication, SpatialSearch
 from borealis_engine.engines.mysql.sql.blockers import unblocked
 from borealis_engine.engines.mysql.sql.session import MysqlRefusal, Sessions
 from borealis_engine.volume.client.errors import LogGone
@@ -20,6 +21,10 @@ from borealis_engine.volume.client.log.record_stream import RecordStream
 
 log = logging.getLogger(__name__)
 READ_S: Final = 30.0  # timeout in seconds for each read from the volume
+_ACCEPTING: Final = """
+    set sql_mode = 'ALLOW_INVALID_DATES', innodb_strict_mode = 0, sql_require_primary_key = 0, old_alter_table = 0,
+    lock_wait_timeout = 60
+"""  # any definition that a table may have
 _EXECUTED: Final = "select @@global.gtid_executed, gtid_subset(%s, @@global.gtid_executed)"
 
 
@@ -43,7 +48,7 @@ class Reapplier:
             return ""
         async with self._writable():
             try:
-                await self._apply_next(applied, executed, failed)
+                await self._apply_without_spatial_search(applied, executed, failed)
             except NotReapplied as error:
                 return str(error)
             except MysqlRefusal as error:
@@ -52,6 +57,22 @@ class Reapplier:
                 return "it cannot be read from the volume now"
             await self._doubts.store(self.description)
         return ""
+
+    async def _apply_without_spatial_search(self, applied: Lsn, executed: str, failed: str) -> None:
+        """Call `_apply_next`, with the spatial indexes that would be in its way hidden on this server."""
+        async with AsyncExitStack() as hidden:
+            while True:
+                try:
+                    return await self._apply_next(applied, executed, failed)
+                except SpatialSearch as search:
+                    await self._show_index(search, "invisible")
+                    hidden.push_async_callback(self._show_index, search, "visible")
+
+    async def _show_index(self, search: SpatialSearch, visibility: str) -> None:
+        statement = f"alter table {quote_name(*search.table)} alter index {quote_name(search.index)} {visibility}"
+        async with self._sessions.open_once() as session:
+            await session.rows(_ACCEPTING)
+            await unblocked(self._sessions, session.rows(statement), "it blocks replay")
 
     async def _apply_next(self, applied: Lsn, executed: str, failed: str) -> None:
         """Apply, row by row, the first transaction after the LSN `applied` that is not in the GTID set `executed`.

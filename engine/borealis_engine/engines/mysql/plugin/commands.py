@@ -53,6 +53,7 @@ class Duty(IntFlag):
     WRITES_JOINED = 2048  # mysqld may report a table that it writes as one that it reads
     LISTS_THREADS = 4096  # relabel the applier's threads
     QUOTED = 8192  # mysqld may log its own rendering of the statement, which must quote all names
+    RENDERED = 16384  # that rendering is in UTF-8, so refuse text beyond ASCII in another character set
 
 
 def name_command(command: str) -> str:
@@ -78,8 +79,10 @@ def plan_duties(rules: AuditRules | None) -> dict[str, Duty]:
         duties[command] |= Duty.UNRESTRICTED
     for command in ("alter_table", "create_index", "create_table", "rename_table"):
         duties[command] |= Duty.DEFINES
-    for command in ("create_procedure", "create_spfunction", "create_function"):  # 9.7 has renamed the second
+    for command in ("create_procedure", "create_spfunction", "create_function", "create_view"):
         duties[command] |= Duty.VETTED_IF_PERMANENT
+    for command in ("create_user", "alter_user", "grant", "set_password"):
+        duties[command] |= Duty.RENDERED
     for command in SAVEPOINTS:
         duties[command] |= Duty.LOGS_SETTINGS
     duties["update_multi"] |= Duty.WRITES_JOINED

@@ -73,7 +73,8 @@ class Gatekeeper:
                 answer = await StatementCheck(self._sessions, question, self._terms, order).decide()
                 return frames.render_answer(answer if REFUSING or not answer else frames.KEYLESS)
             case Topic.WRITE:
-                return frames.render_answer(await explain_write(self._sessions, question.query) if REFUSING else "")
+                answer = await explain_write(self._sessions, question.query, is_new=self._terms.is_new)
+                return frames.render_answer(answer if REFUSING else "")
             case Topic.DEFINITION:
                 if self._on_definition is not None:
                     await self._on_definition(question.client)

@@ -99,6 +99,16 @@ def explain_routine(code: Code, charset: str, sql_mode: str) -> str:
     )
 
 
+def explain_view(code: Code, charset: str) -> str:
+    """Return why a CREATE VIEW or ALTER VIEW is refused, or an empty string. mysqld renders all before the query."""
+    kind = next((token.key for token in code if token.key in _CREATED), "")
+    if code[0].key not in ("create", "alter") or kind != "view" or charset.startswith("utf8"):
+        return ""
+    if all(token.text.isascii() for token in takewhile(lambda token: token.key != "as", code)):
+        return ""
+    return "Borealis refuses this, because replicas would misread a name that is not ASCII. First run SET NAMES utf8mb4"
+
+
 def _find_bytes(code: Code) -> Iterator[str]:
     """Yield the hexadecimal and bit literals among SQL tokens. Such literals can encode non-ASCII characters."""
     words = (token.key for token in code)

@@ -17,7 +17,8 @@
 enum { VETTED = 1, VETTED_IF_PERMANENT = 2, VETTED_IF_SETTING = 4 };
 enum { RECORDED = 8, RECORDED_FOR_ROLES = 16, RECORDED_IF_READING = 32 };
 enum { UNRESTRICTED = 64, ADJUSTED = 128, UNLOGGED_ON_READER = 256 };
-enum { DEFINES = 512, LOGS_SETTINGS = 1024, WRITES_JOINED = 2048, LISTS_THREADS = 4096, QUOTED = 8192, KNOWN = 16384 };
+enum { DEFINES = 512, LOGS_SETTINGS = 1024, WRITES_JOINED = 2048, LISTS_THREADS = 4096, QUOTED = 8192, RENDERED = 16384 };
+enum { KNOWN = 32768 };
 enum { LONGEST_RECORDED = 256 << 10 };
 
 static const char *duty_list;            /* a line "name=duties" for each command, and "*" for all others */
@@ -130,6 +131,13 @@ static void report_definition(struct thread *thread, const struct statement_even
   hang_up();
 }
 
+static bool is_misread_when_rendered(struct thread *thread, struct text query) {
+  if (mentions(query_charset(thread), "\nutf8\nbinary\n")) return false;
+  for (size_t at = 0; at < query.size; at++)
+    if (query.bytes[at] & 0x80) return true;
+  return false;
+}
+
 static int begin(struct thread *thread, const struct statement_event *event, unsigned duties, bool vetted) {
   char answer[ANSWER_SIZE];
   *answer = KEYLESS; /* only the agent can tell that a generated key is safe */
@@ -138,6 +146,8 @@ static int begin(struct thread *thread, const struct statement_event *event, uns
   if (!*refusal && duties & UNLOGGED_ON_READER && !session.of_agent && logs_on_reader(event->query))
     refusal = "Borealis refuses this on a reader, whose binlog must have only the writer's transactions. Add LOCAL "
               "after its first word, as in FLUSH LOCAL";
+  if (!*refusal && duties & RENDERED && is_misread_when_rendered(thread, event->query))
+    refusal = "Borealis refuses this, because replicas would misread a name that is not ASCII. First run SET NAMES utf8mb4";
   if (!*refusal) {
     prepare_session(thread, event->query, duties, *answer == KEYLESS);
     return 0;

@@ -20,7 +20,7 @@ SETTINGS: Final = {  # that affect the evaluation of a parsed expression, with t
     "lc_time_names": 1 << 62,
     "time_zone": 1 << 63,
 }
-_FOR_DATES: Final = ("NO_ZERO_IN_DATE", "NO_ZERO_DATE", "ALLOW_INVALID_DATES", "TIME_TRUNCATE_FRACTIONAL")
+_FOR_INVALID_DATES: Final = ("NO_ZERO_IN_DATE", "NO_ZERO_DATE", "ALLOW_INVALID_DATES")
 _TEMPORAL: Final = re.compile(r"date|time|day|week|month|quarter|year|hour|minute|second|convert_tz")
 _WRITTEN: Final = """
     select distinct object_schema, object_name from performance_schema.metadata_locks
@@ -28,13 +28,16 @@ _WRITTEN: Final = """
 """
 
 
-async def explain_write(sessions: Sessions, question: bytes) -> str:
+async def explain_write(sessions: Sessions, question: bytes, *, is_new: bool) -> str:
     """Return why a table must not be written under other settings than the transaction has logged, or "".
 
-    `question` has the bits of the differing settings, the database and the table.
+    `question` has the bits of the differing settings, the database and the table. Unless the database `is_new`, the
+    modes for invalid dates may differ: programs rely on triggers that an old dump has created without them.
     """
     bits, database, table = question.decode().split(frames.SEPARATOR, 2)
     differing = {name for name, bit in SETTINGS.items() if int(bits) & bit}
+    if not is_new:
+        differing.difference_update(_FOR_INVALID_DATES)
     if not differing:
         return ""
     if not (changed := sorted(differing & await read_dependencies(sessions, database, table))):
@@ -80,7 +83,7 @@ def _list_dependencies(expression: str, result: str, columns: Sequence[PresentCo
     if "char" in types:
         yield "PAD_CHAR_TO_FULL_LENGTH"
     if any(map(_TEMPORAL.search, (result, *words))):
-        yield from _FOR_DATES
+        yield from (*_FOR_INVALID_DATES, "TIME_TRUNCATE_FRACTIONAL")
     if result == "timestamp" or "from_unixtime" in words or uses_zone(code, stamps, stamps):
         yield "time_zone"
 

@@ -14,7 +14,12 @@ from borealis_engine.engines.mysql.plugin.definitions import (
     parse_table,
 )
 from borealis_engine.engines.mysql.plugin.lexer import split_code
-from borealis_engine.engines.mysql.plugin.logged_text import explain_routine, explain_selection, find_garbled
+from borealis_engine.engines.mysql.plugin.logged_text import (
+    explain_routine,
+    explain_selection,
+    explain_view,
+    find_garbled,
+)
 from borealis_engine.engines.mysql.plugin.present import read_checks, read_columns
 from borealis_engine.engines.mysql.plugin.questions import Question, SessionFact
 from borealis_engine.engines.mysql.plugin.row_order import RowOrder
@@ -147,4 +152,5 @@ def _read(question: Question) -> tuple[str, Code, TableDefinition | None]:
     table = parse_table(code, question.database)
     refusal = refusals.explain_setting(question.statement, code, question.sql_mode) or refusals.explain_schedule(code)
     refusal = refusal or explain_routine(code, question.charset, question.sql_mode)
+    refusal = refusal or explain_view(code, question.charset)
     return refusal or (refusals.explain_expressions(table) if table else ""), code, table

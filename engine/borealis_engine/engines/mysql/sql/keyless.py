@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-from borealis_engine.engines.mysql.sql.session import Sessions
+from borealis_engine.engines.mysql.sql.session import Session, Sessions
 from borealis_engine.service.host.errors import ServerDied, StatementFailed
 
 log = logging.getLogger(__name__)
@@ -23,7 +23,7 @@ _KEYLESS: Final = f"""
 """
 
 
-async def has_key(sessions: Sessions, database: str, table: str) -> bool:
+async def has_key(sessions: Sessions | Session, database: str, table: str) -> bool:
     """Return whether a table exists and has a primary key."""
     query = (
         "select 1 from information_schema.columns where table_schema = %s and table_name = %s and column_key = 'PRI'"
