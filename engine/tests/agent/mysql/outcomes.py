@@ -46,6 +46,7 @@ def run(session, statement):
             cursor.execute(statement)
             result = 0, tuple(cursor.fetchall()), cursor.rowcount, cursor.lastrowid
         except pymysql.MySQLError as error:
+            assert session.open, f"the server has closed the connection at: {statement}"
             result = error.args[0], (), 0, None
     warnings = (b" ".join(each).decode(errors="replace") for each in read_rows(session, "show warnings"))
     return Outcome(*result, tuple(_INTERNAL_NAME.sub("#sql", each) for each in warnings))

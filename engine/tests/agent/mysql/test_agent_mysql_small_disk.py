@@ -190,7 +190,8 @@ async def test_a_transaction_that_is_larger_than_the_disk_reaches_readers_and_co
     checks = ["--get-server-public-key", "--verify-binlog-checksum", "--base64-output=decode-rows"]
     command = [mysql_binaries.path("mysqlbinlog"), "--no-defaults", *login, *checks, *source]
     events = await asyncio.to_thread(subprocess.check_output, command, timeout=PATIENCE_S)
-    assert events.count(b"Update_rows: table id") >= COMMITS * ROWS // 2  # an event has at most two rows
+    [(least,)] = await ask(pods.writer, SPEC, "select 2 * sum(length(s)) div @@binlog_row_event_max_size from large")
+    assert events.count(b"Update_rows: table id") >= least > 100
     assert b"XA COMMIT" in events
 
 

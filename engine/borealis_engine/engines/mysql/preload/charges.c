@@ -11,7 +11,12 @@
 #include "pressure.h"
 
 #define LEAST_WRITE 4096 /* of a full cache */
+#define USUAL_WRITE 32768
 #define QUERY_EVENT 2
+
+int thd_killed(const void *session) __attribute__((weak, visibility("default"))); /* of mysqld; NULL: the current one */
+
+static int is_killed(void) { return thd_killed && thd_killed(NULL); }
 
 static uint64_t prepaid; /* bytes of temporary files that have not reached the binlog yet */
 
@@ -32,7 +37,8 @@ void throttle_write(int fd, size_t size) {
   if (size < LEAST_WRITE || !is_throttled() || !is_binlog_cache(fd)) return;
   __atomic_fetch_add(&prepaid, size, __ATOMIC_RELAXED);
   charge_log(size);
-  pause_for_log(IN_STATEMENT, NULL);
+  /* Each pause has a limit, and a large row event arrives in a single write. */
+  for (size_t at = 0; at < size; at += USUAL_WRITE) pause_for_log(IN_STATEMENT, is_killed);
 }
 
 void throttle_answer(int fd) {
