@@ -26,6 +26,7 @@ from .varied_statements import VariedGenerator
 pytestmark = [pytest.mark.engine("mysql"), pytest.mark.usefixtures("hurried"), pytest.mark.long, pytest.mark.core]
 FIRST_SEED = int(os.environ.get("STATEMENT_SEED", "0"))
 MINUTES = float(os.environ.get("STATEMENT_MINUTES", "0"))
+WITHOUT_ORACLE = {("9.7.4", 0)}  # with this seed, the stock server crashes in ALTER TABLE of a partitioned table
 SEEDS_PER_WRITER = 3
 BATCHES = 4  # of one seed; each has its own session, and ends with a comparison of the databases
 GROUPS = 40  # of one batch
@@ -111,9 +112,9 @@ def stock(mysql_binaries):
         yield uri
 
 
-async def test_the_writer_its_reader_and_the_next_writer_answer_as_stock_mysql(folder, stock):
+async def test_the_writer_its_reader_and_the_next_writer_answer_as_stock_mysql(folder, stock, mysql_binaries):
     end = time.monotonic() + 60 * MINUTES
-    seeds = count(FIRST_SEED)
+    seeds = (seed for seed in count(FIRST_SEED) if (mysql_binaries.version, seed) not in WITHOUT_ORACLE)
     tally = Counter()
     async with writing(StorageNodes(folder, cluster="shop", lease_s=6.0)) as first:
         writer = first
