@@ -17,7 +17,9 @@ FLOAT_DIGITS: Final = 6  # that mysqld prints
 _CREATED: Final = ("procedure", "function", "table", "index", "event", "view", "trigger")
 _BODIES: Final = ("begin", "return", "select", "insert", "replace", "update", "delete", "call", "do", "if", "as", "=")
 _NUMBER: Final = re.compile(r"\s*[-+]?([0-9.]+)")
-_WIDER_CHARSETS: Final = ("utf8mb4", "utf16", "utf16le", "utf32", "gb18030", "binary")
+_WIDER_CHARSETS: Final = ("utf8mb4", "utf16", "utf16le", "utf32", "gb18030", "binary", "")
+_HEXADECIMAL: Final = re.compile(r"[(,]x'")
+_OF_BINARY: Final = "a member of an ENUM or a SET that is a binary string beyond ASCII"
 _OF_FLOAT: Final = f"a FLOAT column whose default has more than {FLOAT_DIGITS} digits"
 _ESCAPED: Final = re.compile(r"[\\\n\r\x00\x1a]")
 _BEYOND_UTF8MB3: Final = re.compile(r"[\U00010000-\U0010ffff]")
@@ -59,7 +61,11 @@ def _list_garbled(
         yield _OF_MEMBERS
     if any(map(_is_rounded, _find_float_defaults(defining, sql_mode))):
         yield _OF_FLOAT
+    if any(token.key == "binary" for token in defining) and not all(token.text.isascii() for token in members):
+        yield _OF_BINARY
     for column in sources:
+        if _HEXADECIMAL.search(column.type) or (column.charset in ("", "binary") and not column.type.isascii()):
+            yield _OF_BINARY
         if column.charset in _WIDER_CHARSETS and "?" in column.type:
             yield _OF_MEMBERS
         texts += column.name, column.type, column.default, column.comment
