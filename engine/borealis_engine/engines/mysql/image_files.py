@@ -116,7 +116,8 @@ def drop_redo(data: Path) -> None:
 def is_of_other_version(data: Path, version: str) -> bool:
     """Return whether mysqld `version` will upgrade the data directory at startup, not having opened it before."""
     history = data / "mysql_upgrade_history"
-    return history.exists() and f'"{version}"' not in history.read_text()
+    spellings = (f'"{version}"', f'"{version}-')  # a distribution's build has a suffix
+    return history.exists() and not any(each in history.read_text() for each in spellings)
 
 
 def has_space_for_all(data: Path) -> bool:

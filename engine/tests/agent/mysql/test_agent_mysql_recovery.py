@@ -206,7 +206,7 @@ async def test_files_of_an_earlier_mysqld_make_an_image_due(pods, folder):
     maker = Agent(pods[0].nodes, folder, 1, program="materializer")
     status = await writer.status()
     history = Path(f"/proc/{writer.server_pid()}/cwd/mysql_upgrade_history")
-    history.write_text(history.read_text().replace(f'"{status.pg_version}"', '"8.4.0"'))  # noqa: ASYNC240
+    history.write_text(history.read_text().replace(f'"{status.pg_version}', '"8.4.0'))  # noqa: ASYNC240
     await resync(writer, status.durable_lsn)
     before = (await writer.until(lambda it: it.image_lsn >= status.durable_lsn)).image_lsn
     try:

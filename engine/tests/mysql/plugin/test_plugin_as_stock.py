@@ -219,10 +219,12 @@ async def test_a_copy_of_a_definition_that_the_binlog_would_alter_is_refused(sou
     causes = {
         "create table kept (f float not null default -1.2345678e3) select 1 i": "FLOAT",
         "create table kept select * from second": "emoji",
+        "create table kept select e from t": "ENUM or a SET",
     }
     done = await source.run(
-        "create table t (f float default 1000001)", "create temporary table first (e enum('😀'))",
-        "create temporary table second like first", *causes, "create table kept select * from t", database="d",
+        "create table t (f float default 1000001, e set('Ünï') charset binary)",
+        "create temporary table first (e enum('😀'))",
+        "create temporary table second like first", *causes, "create table kept select f from t", database="d",
     )  # fmt: skip
     assert [each for each, outcome in zip(causes, done[3:-1], strict=True) if not refused(outcome, causes[each])] == []
     assert done[-1] == []
