@@ -23,9 +23,9 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        shard: [1, 2, 3, 4, 5]
+        shard: [1, 2, 3, 4, 5, 6]
     uses: ./.github/workflows/tests.yaml
     with:
       suite: nightly  # `make test-nightly`
       shard: ${{ matrix.shard }}
-      shards: 5
+      shards: 6

@@ -105,6 +105,7 @@ def _start(engine: EngineProfile, scratch: Path) -> ApiClient:
     """Start the engine's example cluster with backtracking enabled, and print the diagram of its zones."""
     _announce(f"1. Start a {engine.title} cluster with six copies in three zones", "borealis local up")
     manifest = yaml.safe_load((assets.directory("examples") / assets.FIRST_CLUSTERS[engine]).read_text())
+    manifest["spec"].pop("engineVersion", None)  # the installed version may be another than the example's
     manifest["spec"]["backtrackWindow"] = 1
     (scratch / "cluster.yaml").write_text(yaml.safe_dump(manifest))
     with _working("starting"):

@@ -54,7 +54,8 @@ class Trial:
         )
 
     def run_client(self, script: bytes, charset: str = "utf8mb4") -> subprocess.CompletedProcess:
-        return self.run_program("mysql", f"--default-character-set={charset}", script=script)
+        commands = [] if self.binaries.major == "8.4" else ["--commands"]  # later clients have them off by default
+        return self.run_program("mysql", f"--default-character-set={charset}", *commands, script=script)
 
     def load(self, script: str | bytes, *words: str, status: int | None = 0) -> str:
         self.file.write_bytes(script.encode() if isinstance(script, str) else script)

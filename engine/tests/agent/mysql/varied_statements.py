@@ -31,7 +31,7 @@ COLUMNS = (
     "date not null default '0000-00-00'", "date default '2021-02-30'", "time(1) default '1:02:03.46'",
     "int not null", "int invisible default 7", "json default (json_array(1, 'é'))", "text default (concat('😀', 'a'))",
     "int as (n * 2) stored", "int as (char_length(s)) stored", "varchar(60) as (concat(s, 'é')) virtual",
-    "int default 1 check (@ < 5)", "date as (date(at)) unique", "int as (hour(at))", "date as (date(at)) stored",
+    "int default 1 check (x < 5)", "date as (date(at)) unique", "int as (hour(at))", "date as (date(at)) stored",
     "time as (sec_to_time(n + 0.6)) stored", "text as (date_format(makedate(2020, n + 70), '%M')) stored",
     "year default 69",
 )  # fmt: skip
@@ -59,7 +59,10 @@ class VariedGenerator(StatementGenerator):
 
     def _column(self):
         name = self._pick("x", "x", "`1e1`")
-        return f"{name} {self._pick(*COLUMNS).replace('@', name)}"
+        definition = self._pick(*COLUMNS)
+        if "check" in definition:  # with sql_quote_show_create = 0, stock MySQL would take 1e1 in it for a number
+            name = "x"
+        return f"{name} {definition}"
 
     def _create(self, table, temporary=""):
         parts = [self._pick(*KEYS), f"p int, n int, s {self._pick(*TEXTS)}", "at timestamp null"]
