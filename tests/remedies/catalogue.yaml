@@ -67,6 +67,8 @@ actions:
     test: engine/tests/agent/mysql/test_agent_mysql_administration.py::test_tables_without_a_key_are_named
   replace-generated-key:
     test: engine/tests/mysql/plugin/test_plugin_for_programs.py::test_within_a_batch_the_refusal_has_a_remedy_that_works
+  grant-alter:
+    test: engine/tests/mysql/plugin/test_plugin_as_stock.py::test_rows_that_cannot_be_reordered_are_not_numbered
   rewrite-statement:
     test: local/tests/cluster/test_runbooks.py::test_the_remedies_of_mysqls_refusals_work_for_an_application
   dump-and-load:
@@ -745,6 +747,10 @@ messages:
     ALTER TABLE: [rewrite-statement]
     CREATE TABLE: [rewrite-statement]
     SET DEFAULT: [rewrite-statement]
+  engine/engines/mysql/plugin/row_order.py:
+    ALTER: [grant-alter]
+  engine/engines/mysql/sql/aurora.py:
+    SET: []
   engine/engines/mysql/upgrade/survey.py:
     ALTER USER: [unblock-mysql-upgrade]
     XA COMMIT: [unblock-mysql-upgrade]

@@ -97,6 +97,7 @@ conditions:
       true:
         Available: The key works, and nothing in this cluster needs an earlier version of it.
         Rotating: The key has a new version, which has not reached all pods yet. Keep the previous version.
+        LogsBehind: The exported logs are not known to have the key ring under the newest key version. Keep the earlier versions until an instance of this release has reached the object store.
         BackupBehind: The backup is not known to have the key ring under the newest key version. Keep the earlier versions.
       false:
         KeyPending: No instance has unwrapped the key ring yet.

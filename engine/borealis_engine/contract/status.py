@@ -97,6 +97,7 @@ class LogStatus(JsonValue):
     stored: bool = False  # this process has written to the object store
     trouble: str = ""  # why the last attempt to write there failed; empty after a success
     lost: Mapping[str, int] = field(default_factory=dict)  # records dropped within the last hour, by name of the log
+    key_version: str = ""  # of the KMS key that wraps the key ring which this process has stored beside the logs
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -203,6 +203,18 @@ async def test_records_wait_for_the_data_keys_and_a_rotation_is_one(tmp_path, mo
     assert logs.runs[-1].key_ring.version == "2"
 
 
+async def test_a_rotated_ring_is_stored_at_once_and_outranks_a_later_write_of_the_old_one(tmp_path):
+    rotated = Pod(tmp_path, keys=KeyRing.generate())
+    await rotated.store("before")
+    rotated.key_ring = replace(RING, version="2", rotations=1)
+    assert rotated.trail.status.key_version == "1"
+    await rotated.exporter.flush()
+    assert rotated.trail.status.key_version == "2"
+    await Pod(tmp_path, "stale", keys=rotated.keys).exporter.flush(closing=True)
+    logs = await open_logs(ObjectStore(tmp_path.as_uri(), None), name_folder("shop", "uid"))
+    assert logs.find_key_holder().key_ring == rotated.key_ring
+
+
 async def test_each_log_expires_at_its_own_time_also_that_of_a_deleted_cluster(tmp_path):
     store = ObjectStore(tmp_path.as_uri(), None)
     now = time.time()

@@ -31,6 +31,7 @@ def test_key_rotation(tour, shop):
     shop.until(lambda: shop.status()["encryption"]["keyVersion"] != version, "the new version is not used")
     await_condition(shop, "KeyAvailable", reason="Available")
     apply_secret(shop, KEY, key=new)
+    assert shop.borealis("logs", "--audit", "--since=1h")
     verified = tour.show("backup", "verify", "shop")
     assert (verified["faults"], verified["uncheckedKeys"]) == ([], [])
 

@@ -113,7 +113,7 @@ def rewrap_keys(
                     await replace_key_ring(contents, new)
                 done.append(_describe(contents.folder, ring, new))
         logs = await open_logs(opened, name_folder(cluster, owner))
-        run = next((each for each in reversed(logs.runs) if each.key_ring), None)  # readers use its ring for all runs
+        run = logs.find_key_holder()
         if run and run.key_ring:
             if (new := rewrap(run.key_ring)) != run.key_ring:
                 await opened.put(f"{logs.folder}{RUNS}/{run.run}", replace(run, key_ring=new).to_json().encode())

@@ -119,8 +119,8 @@ def _unwrap_keys(connect: Callable[[], ApiClient], logs: StoredLogs, secret: str
 
     `secret` names the Secret with the settings for accessing the KMS.
     """
-    wrapped = next((run.key_ring for run in reversed(logs.runs) if run.key_ring), None)
-    if wrapped is None:
+    run = logs.find_key_holder()
+    if run is None or (wrapped := run.key_ring) is None:
         return None
     key_id = wrapped.kms_key_id
     if key_id.startswith(SECRET_SCHEME):

@@ -312,6 +312,7 @@ def essence(status: PodStatus | None) -> tuple[object, ...]:
             status.cache
             and (status.cache.refusal, status.cache.is_near_limit, status.cache.shortage, status.cache.claim),
             backup,
+            status.logs and status.logs.key_version,
             status.snapshot_images,
             regions,
             version,

@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Final
 
 from borealis_engine.contract.audit import RecordKind, render_time
+from borealis_engine.contract.encryption import WrappedRing
 from borealis_engine.contract.volume import VolumeConfig
 from borealis_engine.offsite.audit.expiry import expire_logs
 from borealis_engine.offsite.audit.layout import HEARTBEAT_S, RUNS, AgentRun, Batch, name_folder, seal_batch
@@ -106,8 +107,15 @@ class LogExporter:
         for name, end in ends.items():
             while self._stored[name] < end:
                 await self._write_batch(name)
-        if closing or time.monotonic() - self._run_written >= HEARTBEAT_S:
+        ring = self._key_ring
+        is_rotated = ring is not None and ring.version != self._trail.status.key_version
+        if closing or is_rotated or time.monotonic() - self._run_written >= HEARTBEAT_S:
             await self._write_run(began, closed=closing)
+
+    @property
+    def _key_ring(self) -> WrappedRing | None:
+        """The key ring to store beside the logs."""
+        return None if self._is_guest else self._config().key_ring
 
     async def _write_batch(self, name: str) -> None:
         if name not in self._sending:
@@ -131,12 +139,14 @@ class LogExporter:
             closed=closed,
             retention_days=trail.export.retention_days,
             stored=dict(self._stored),
-            key_ring=None if self._is_guest else self._config().key_ring,
+            key_ring=self._key_ring,
             is_guest=self._is_guest,
         )
         await self._put(f"{RUNS}/{trail.run}", run.to_json().encode())
         self._run_written = time.monotonic()
         self._reached.set()
+        if run.key_ring:
+            self._report(key_version=run.key_ring.version)
 
     async def _put(self, name: str, data: bytes) -> None:
         await self._open_store().put(self._folder + name, data)

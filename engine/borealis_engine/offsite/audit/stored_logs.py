@@ -57,6 +57,14 @@ class StoredLogs:
         runs = sorted(self.runs, key=lambda run: not run.is_guest)
         return {name: days for run in runs for name, days in run.retention_days.items()}
 
+    def find_key_holder(self) -> AgentRun | None:
+        """Return the run with the most recently wrapped key ring, which opens the records of all runs.
+
+        That need not be the run that wrote last, because an agent can miss a rotation.
+        """
+        holders = {run.key_ring.rotations: run for run in self.runs if run.key_ring}
+        return holders[max(holders)] if holders else None
+
     async def scan_batches(self, log: str, *, since: str = "", before: str = "") -> AsyncIterator[list[Batch]]:
         """List the stored objects (batches) of the exported log `log`, yielding one page of the listing at a time.
 

@@ -123,7 +123,7 @@ def _key_condition(facts: Facts, config: VolumeConfig) -> Condition:
 def _available_condition(facts: Facts, config: VolumeConfig, ring: WrappedRing) -> Condition:
     """Return the condition KeyAvailable=True for the cluster's KMS key.
 
-    After a key rotation, its reason shows whether a pod or the backup may still need an earlier version of the key.
+    After a key rotation, its reason shows whether a pod, the backup or the logs may still need an earlier version.
     """
     if any(key.offer for key in list_key_statuses(facts.pods).values()):
         message = f"the key has a new version, which not all pods have yet: keep version {ring.version}"
@@ -133,7 +133,19 @@ def _available_condition(facts: Facts, config: VolumeConfig, ring: WrappedRing) 
     if facts.cluster.spec.backup and ring.version not in versions:
         message = f"the backup is not known to have the key ring under version {ring.version}: keep earlier versions"
         return condition(KEY_AVAILABLE, True, "BackupBehind", message)
+    if _are_logs_behind(facts, ring):
+        message = f"the exported logs are not known to have the key ring under version {ring.version}"
+        return condition(KEY_AVAILABLE, True, "LogsBehind", f"{message}: keep earlier versions")
     return condition(KEY_AVAILABLE, True, "Available", f"encrypted under {ring.kms_key_id}, version {ring.version}")
+
+
+def _are_logs_behind(facts: Facts, ring: WrappedRing) -> bool:
+    """Return whether the cluster exports logs, and no instance has stored the rotated key ring beside them."""
+    export = facts.cluster.spec.log_export
+    if not ring.rotations or export is None or not export.url or export.owner:
+        return False
+    reports = (status.logs for pod in facts.instance_pods if (status := pod.instance_status))
+    return not any(logs.key_version == ring.version for logs in reports if logs)
 
 
 def _disks_condition(facts: Facts, pods: list[Pod]) -> Condition:

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 from borealis_engine.contract import names
 from borealis_engine.contract.encryption import KeyState, KeyStatus, WrappedRing
-from borealis_engine.contract.status import BackupStatus, InstanceStatus, Role
+from borealis_engine.contract.status import BackupStatus, InstanceStatus, LogStatus, Role
 from borealis_operator.api.encryption import parse_encryption
 from borealis_operator.api.errors import ConfigInvalid, KubeError
 from borealis_operator.observe.link import essence
@@ -237,7 +237,8 @@ def test_news_of_the_key_wakes_the_operator():
     well = InstanceStatus(name="pod", role=Role.MATERIALIZER, key=WORKS, backup=BackupStatus())
     offering = replace(well, key=replace(WORKS, offer=ring("a")))
     silent = replace(well, key=SILENT)
-    for news in (offering, silent, replace(well, backup=BackupStatus(key_version="v2"))):
+    exported = replace(well, logs=LogStatus(key_version="v2"))
+    for news in (offering, silent, exported, replace(well, backup=BackupStatus(key_version="v2"))):
         assert essence(news) != essence(well)
 
 
@@ -246,6 +247,16 @@ async def test_the_condition_says_when_the_backup_has_the_newest_version(stage):
     maker = stage.pod(stage.status["materializer"])["metadata"]["uid"]
     for version, reason in (("v0", "BackupBehind"), ("v1", "Available")):
         report(stage, WORKS, maker, backup=BackupStatus(key_version=version))
+        await stage.settle()
+        assert key_condition(stage) == ("True", reason)
+
+
+async def test_the_condition_says_when_the_exported_logs_have_the_newest_version(stage):
+    await serve(stage, serverLogExport={}, logStore={"url": "s3://bucket/folder"})
+    report(stage, replace(WORKS, offer=replace(volume_of(stage).key_ring, version="v2")))
+    await stage.settle()
+    for version, reason in (("", "LogsBehind"), ("v1", "LogsBehind"), ("v2", "Available")):
+        report(stage, WORKS, logs=LogStatus(stored=True, key_version=version))
         await stage.settle()
         assert key_condition(stage) == ("True", reason)
 
