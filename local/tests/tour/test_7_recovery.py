@@ -33,7 +33,14 @@ def test_major_upgrade(tour, shop):
     assert (read(shop), read(shop, reader=True)) == (new, new)
     shop.ask(f"insert into {table} values (2)")
     shop.borealis("role", "rotate", "shop", "veteran", "--timeout=60")
-    if not tour.is_mysql:
+    if tour.is_mysql:  # 9.7 has other foreign keys
+        shop.ask(f"create table child (id int primary key references {table} (id) on delete cascade)")
+        for statement in ("insert into child values (1), (2)", f"replace into {table} values (1)"):
+            shop.ask(statement)
+        shop.ask(f"delete from {table} where id = 2")
+        tour.await_replay(shop)
+        assert shop.ask("table child", reader=True) == shop.ask("table child") == [1]
+    else:
         check_integrity(shop)
 
     shop.borealis("upgrade", "shop", "--undo")

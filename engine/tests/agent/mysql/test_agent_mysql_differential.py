@@ -20,6 +20,7 @@ from tests.mysql_examples import REFUSED
 from tests.stock_mysql import ask, stock_source
 
 from ..sources import SPEC, writing
+from .cascading_statements import generate_cascades
 from .outcomes import connect, list_tables, read_database, run
 from .varied_statements import VariedGenerator
 
@@ -42,9 +43,9 @@ REASONS = (  # docs/guides/mysql.md lists them under "Refused statements"
 class Trial:
     """The statements of one seed, in a database of their own."""
 
-    def __init__(self, seed, stock, tally):
+    def __init__(self, seed, stock, tally, generator=VariedGenerator):
         self._database = f"seed{seed}"
-        self._groups = iter(VariedGenerator(seed))
+        self._groups = iter(generator(seed))
         self._stock = urlsplit(stock)
         self._tally = tally
         self._script = []
@@ -140,3 +141,19 @@ async def test_the_writer_its_reader_and_the_next_writer_answer_as_stock_mysql(f
             await asyncio.gather(writer.kill(), reader.kill(), maker.kill())
     sys.stdout.write(f"seeds {FIRST_SEED} to {next(seeds) - 1}: {dict(tally)}\n")
     assert tally["succeeded"] > max(tally["failed on both"], 10 * tally["refused"]) > 0
+
+
+async def test_cascades_reach_the_same_rows_as_on_stock_mysql(folder, stock):
+    tally = Counter()
+    async with writing(StorageNodes(folder, cluster="shop", lease_s=6.0)) as writer:
+        reader = Agent(writer.nodes, folder, 1)
+        try:
+            await reader.start()
+            for seed in range(FIRST_SEED, FIRST_SEED + 8 + int(MINUTES)):
+                trial = Trial(seed, stock, tally, generate_cascades)
+                await asyncio.to_thread(trial.run_outside, writer, "create")
+                await asyncio.to_thread(trial.run_batch, writer)
+                await compare_instances(trial, writer, reader)
+        finally:
+            await reader.kill()
+    assert tally["succeeded"] > 2 * tally["failed on both"] > tally["refused"] == 0

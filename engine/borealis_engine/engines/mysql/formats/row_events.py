@@ -18,7 +18,7 @@ REORDERING: Final = b"SAVEPOINT `borealis reordering`"  # ends a transaction tha
 _QUERY: Final = struct.Struct("<19x8xBxxH")  # sizes of the database's name and of the status variables
 _XA_PREPARE: Final = struct.Struct("<19x?iII")  # one phase, format, sizes of the two parts of the id
 _ROWS: Final = struct.Struct("<19x6sHH")  # table ID, flags, size of the extra data including this size field
-_FLAGS: Final = EVENT_HEAD.size + 6  # the offset of a row event's flags
+FLAGS_AT: Final = EVENT_HEAD.size + 6  # the offset of a row event's flags
 _ENDS_STATEMENT: Final = 1
 # Column type (field_types.h) -> size of a value in bytes; for temporal types, without the fractional seconds
 _FIXED: Final = {1: 1, 2: 2, 3: 4, 8: 8, 9: 3, 10: 3, 13: 1, 14: 3}
@@ -113,7 +113,7 @@ class Rows:
     @property
     def ends_statement(self) -> bool:
         """Whether this is the last row event of its statement."""
-        return bool(self.head[_FLAGS] & _ENDS_STATEMENT)
+        return bool(self.head[FLAGS_AT] & _ENDS_STATEMENT)
 
     def list_before_images(self, columns: Sequence[ValueSize]) -> Iterator[tuple[int, bytes]]:
         """Yield the offset of each row of an UPDATE or a DELETE, and the image by which a replica finds the row."""
@@ -166,7 +166,7 @@ class Rows:
         event = bytearray(self.head + b"".join(self.bitmaps) + self.images)
         time, _, server, _, position, flags = EVENT_HEAD.unpack_from(event)
         EVENT_HEAD.pack_into(event, 0, time, self.change, server, len(event) + CHECKSUM, position, flags)
-        event[_FLAGS] = event[_FLAGS] & ~_ENDS_STATEMENT | ends_statement
+        event[FLAGS_AT] = event[_FLAGS] & ~_ENDS_STATEMENT | ends_statement
         return bytes(event) + zlib.crc32(event).to_bytes(CHECKSUM, "little")
 
 

@@ -20,6 +20,7 @@ from borealis_engine.engines.mysql.formats.binlog import (
 )
 from borealis_engine.engines.mysql.formats.records import SKIPPABLE, Kind, LogMalformed, RecordParser, RecordPart
 from borealis_engine.engines.mysql.log.applier import Applier
+from borealis_engine.engines.mysql.log.cascades import CascadeSuppressor
 from borealis_engine.engines.mysql.log.channel import DumpChannel
 from borealis_engine.engines.mysql.log.comparison import ReplicaComparison
 from borealis_engine.engines.mysql.log.duplicates import DIVIDED, EventDivider
@@ -73,6 +74,7 @@ class BinlogFeed:
         self._last: Gtid | None = None  # the last transaction sent on this channel
         self._unmarked: Gtid | None = None  # the last complete transaction, until it is recorded in `Marks`
         self._divider: EventDivider | None = None  # of the current transaction, if it is large
+        self._cascades = None if version.startswith("8.") else CascadeSuppressor()
         self._files = 0  # count of source binlog files announced to mysqld
         self._statements = 0  # count of transactions that contain statements, such as DDL
 
@@ -245,6 +247,8 @@ class BinlogFeed:
                 self._head = bytearray(events)
                 return
             self._begin(parse_gtid(events), channel)
+        if self._cascades:
+            events = memoryview(self._cascades.transform(events))
         channel.add(await self._divider.divide(events) if self._divider else events)
         self._unmarked = self._unmarked if part.end is None else self._last
 

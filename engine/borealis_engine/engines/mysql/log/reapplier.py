@@ -12,6 +12,7 @@ from borealis_engine.contract.volume import Lsn
 from borealis_engine.engines.mysql.formats.binlog import GTID, is_executed, parse_gtid
 from borealis_engine.engines.mysql.formats.records import Kind, RecordParser
 from borealis_engine.engines.mysql.formats.row_events import EventSplitter
+from borealis_engine.engines.mysql.log.cascades import CascadeSuppressor
 from borealis_engine.engines.mysql.log.doubts import Doubts
 from borealis_engine.engines.mysql.log.reapplication import NotReapplied, Reapplication, SpatialSearch
 from borealis_engine.engines.mysql.sql.blockers import unblocked
@@ -102,7 +103,7 @@ class Reapplier:
                         pass
                 for part in parser.parse(data):
                     for event in splitter.receive_data(part.data) if part.kind == Kind.TRANSACTION else ():
-                        yield event
+                        yield CascadeSuppressor().transform(event)
 
     @asynccontextmanager
     async def _writable(self) -> AsyncIterator[None]:
