@@ -49,7 +49,7 @@ async def test_a_volume_that_can_elect_no_writer_is_still_readable(folder):
         for number in range(3):
             await writer.nodes.shows(number, lambda status: status.durable_lsn >= end)
         await writer.nodes.kill(3, 4, 5)
-        await ask(writer, SPEC, "set synchronous_commit = local", "insert into t values (2)")
+        await ask(writer, SPEC, "set synchronous_commit = off", "insert into t values (2)")
         await writer.nodes.shows(0, lambda status: status.flush_lsn > status.durable_lsn)
         await writer.kill()
         await writer.start({ENV_CONSTANTS: json.dumps({"instance.agent.replay.following.ELECTION_S": 3.0})})

@@ -8,11 +8,12 @@ import psycopg
 import pytest
 from borealis_engine.contract.names import DEFAULT_LEASE_S
 from borealis_engine.service.host.signals import signal_all
+from borealis_local.control.bootstrap import zone_of
 from borealis_local.local_cluster import LocalCluster
 from borealis_local.sessions import ask
 from borealis_local.soak.processes import find_processes
 from borealis_local.state import State
-from borealis_local.statuses import StatusReader
+from borealis_local.statuses import CORE, StatusReader
 from psycopg.conninfo import conninfo_to_dict
 
 pytestmark = [pytest.mark.cluster, pytest.mark.slow]
@@ -123,6 +124,17 @@ def test_a_zone_loses_power(healthy: LocalCluster) -> None:
         healthy.until(healthy.healthy, "the zone did not come back")
         result = ledger.audit()
     assert result["acked"] > 0
+    assert (result["lost"], result["doubled"], result["risen"]) == (0, 0, 0)
+
+
+def test_local_commits_survive_the_zone_of_their_writer(healthy: LocalCluster) -> None:
+    before = healthy.status()
+    node = healthy.client().request("GET", f"{CORE}/pods/{before['writer']}")["spec"]["nodeName"]
+    with healthy.ledger(rate=0, uri=f"{healthy.uri()}?options=-csynchronous_commit%3Dlocal") as ledger:
+        healthy.borealis("local", "kill", "zone", zone_of(node), "--seconds", "5")
+        healthy.until(lambda: healthy.status()["epoch"] > before["epoch"] and healthy.healthy(), "there is no failover")
+        ledger.await_commit(since=time.time())
+        result = ledger.audit()
     assert (result["lost"], result["doubled"], result["risen"]) == (0, 0, 0)
 
 

@@ -2,6 +2,7 @@
 
 import re
 import subprocess
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
@@ -78,6 +79,14 @@ def check_binlog(shop, known):
         assert len(received) == len(set(received)) > 0
         assert shop.ask(f"select gtid_subtract('{executed}', '{known},{','.join(received)}')") == [""]
         assert shop.ask("select @@binlog_expire_logs_seconds", reader=reader) == [3600]
+
+
+@pytest.mark.engine("postgresql")
+def test_local_commits_survive_their_writer(tour, shop):
+    with shop.ledger(rate=0, uri=f"{shop.uri()}?options=-csynchronous_commit%3Dlocal") as ledger:
+        tour.kill_writer()
+        ledger.await_commit(since=time.time())
+        assert not ledger.audit()["lost"]
 
 
 @pytest.mark.engine("postgresql")

@@ -112,6 +112,8 @@ def test_import(tour, shop):
         ask(source, "insert into orders (note) values ('copied'), ('old'), ('gone')")
         ask(source, f"create user cashier {'identified by' if tour.is_mysql else 'password'} 'of-old'")
         ask(source, "grant select on orders to cashier")
+        if not tour.is_mysql:
+            ask(source, "alter role cashier set synchronous_commit = local")
         importing.borealis("import", *into)
         ask(source, "insert into orders (note) values ('später'), ('gone')")
         ask(source, "update orders set note = null where note = 'old'")
@@ -120,6 +122,8 @@ def test_import(tour, shop):
     ask(target, "insert into orders (note) values ('new')")
     rows = ask(with_login(target, "cashier", "of-old"), "select * from orders order by id")
     assert rows == [(1, "copied"), (2, None), (4, "später"), (6, "new")]
+    if not tour.is_mysql:
+        assert ask(with_login(target, "cashier", "of-old"), "show synchronous_commit") == [("local",)]
 
 
 def test_a_serverless_development_cluster(tour):

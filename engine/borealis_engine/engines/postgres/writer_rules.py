@@ -100,12 +100,14 @@ class WriterRules:
     async def prove_confirmation(self, witness: Session) -> None:
         """Verify with a test commit that the preloaded library reads PostgreSQL's memory at the right offsets.
 
-        Raise WritingUnsafe unless the library finds both the LSN that the volume has acknowledged and the session's
-        client socket. On success, the library starts to rely on these offsets. Call this after `prove_waiting`, once
-        the log writer is streaming.
+        Raise WritingUnsafe unless the library finds a commit with `synchronous_commit = local`, the LSN that the volume
+        has acknowledged, and the session's client socket. On success, the library starts to rely on these offsets. Call
+        this after `prove_waiting`, once the log writer is streaming.
         """
         if not self._table.users:
             return
+        begun = await self._commit(witness, "local")
+        _require_between(witness, "a local commit", self._table.waited, begun, await _read_lsn(witness, _LOGGED))
         begun = await self._commit(witness)
         # The log writer reports both together. Two equal adjacent words distinguish them from the sent position.
         seen = (self._table.written, self._table.flushed)
@@ -116,10 +118,10 @@ class WriterRules:
             raise _refuse(witness, "a client's socket", "answers go to another one")
         self._table.proven = 1
 
-    async def _commit(self, witness: Session) -> Lsn:
+    async def _commit(self, witness: Session, level: str = "on") -> Lsn:
         """Make a test commit for the preloaded library to observe. Return an LSN just below the commit record's end."""
         self._table.witness = witness.info.backend_pid
-        await witness.execute("set synchronous_commit = on")
+        await witness.execute(f"set synchronous_commit = {level}".encode())
         return await with_transaction_id(witness, lambda: _read_lsn(witness, _COMMIT))
 
 

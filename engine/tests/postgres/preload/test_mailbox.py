@@ -46,8 +46,9 @@ class Promoted:
         finally:
             os.kill(self.writer.backend, signal.SIGCONT)
 
-    async def commit(self, *sizes: int) -> None:
+    async def commit(self, *sizes: int, level: str = "on") -> None:
         async with session(self.address) as client:
+            await client.execute(f"set synchronous_commit = {level}")
             for size in sizes:
                 await client.execute(
                     f"insert into public.t select pg_logical_emit_message(true, '', repeat('x', {size}))"
@@ -109,7 +110,8 @@ async def test_commits_need_no_walsender_and_bring_the_same_wal(promoted: Promot
     assert volume.end == receiver.position
 
 
-async def test_a_commit_returns_only_when_d_covers_its_last_byte(promoted: Promoted, monkeypatch) -> None:
+@pytest.mark.parametrize("level", ["on", "local"])
+async def test_a_commit_returns_only_when_d_covers_its_last_byte(promoted: Promoted, monkeypatch, level) -> None:
     monkeypatch.setattr(promoted.writer._group_commit, "hold", lambda now: 0.0)
     volume = promoted.sink.volume
     commits = []
@@ -117,14 +119,14 @@ async def test_a_commit_returns_only_when_d_covers_its_last_byte(promoted: Promo
     with promoted.without_walsender():
         for number, size in enumerate((1, 1, 9000, 200_000), 1):
             least = volume.end + size
-            commit = asyncio.create_task(promoted.commit(size))
+            commit = asyncio.create_task(promoted.commit(size, level=level))
             await promoted.shows(WAITING, number)
             await eventually(lambda least=least: volume.end > least)
             commits.append((commit, volume.end))
         for number, (commit, end) in enumerate(commits):
             promoted.writer.note_durable(Lsn(end - 1))
             assert not (await asyncio.wait({commit}, timeout=0.2))[0]
-            await promoted.shows(COUNT, number)
+            await promoted.shows(COUNT, number if level == "on" else len(commits))
             promoted.writer.note_durable(end)
             await eventually(commit.done, "the commit returns")
             commit.result()

@@ -34,6 +34,7 @@ WRONG = {
     "CONFIRMED_AT=5": "the volume's confirmation",  # one word off
     "CONFIRMED_AT=9": "the volume's confirmation",
     "WAITING=2": "a waiting commit",
+    "LOCAL_FLUSH=2": "a local commit",
     "SOCKET_AT=1": "a client's socket",
 }
 

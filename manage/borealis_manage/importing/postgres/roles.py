@@ -58,9 +58,12 @@ _SETTINGS: Final = f"""
       and setdatabase in (0, (select oid from pg_database where datname = current_database())) order by setdatabase
 """
 _HARMFUL: Final = {  # settings that would do harm on the target
-    "synchronous_commit=local": "a failover would lose acknowledged commits",
     "array_nulls": "it can turn NULL in copied arrays into text; set it after the cut-over",
 }
+_WITHOUT_DURABLE_LOCAL: Final = {
+    "synchronous_commit=local": "with the release of the target's pods, a failover would lose acknowledged commits",
+}
+_HAS_DURABLE_LOCAL: Final = "select current_setting('borealis.durable_local_commits', true) = 'on'"
 _DATABASE_OWNER: Final = "select pg_get_userbyid(datdba) from pg_database where datname = current_database()"
 
 
@@ -125,13 +128,15 @@ def find_owners(source: Session, target: Session) -> dict[str, bool]:
 
 def _copy_settings(source: Session, target: Session) -> Iterator[str]:
     database = target.info.dbname
+    (is_local_durable,) = column(target, _HAS_DURABLE_LOCAL)
+    harmful = _HARMFUL if is_local_durable else _HARMFUL | _WITHOUT_DURABLE_LOCAL
     for role, setting in source.execute(_SETTINGS, (target.info.user,)).fetchall():
         name, _, value = setting.partition("=")
         if role is None and name == "default_transaction_read_only":  # the usual way to stop a source's writes
             yield f"not imported: the database's setting {setting}"
             continue
         whose = render("role {} in database {}", role, database) if role else render("database {}", database)
-        if harm := _HARMFUL.get(setting.lower()) or _HARMFUL.get(name):
+        if harm := harmful.get(setting.lower()) or harmful.get(name):
             yield f"not imported: setting {setting} of {whose} ({harm})"
             continue
         change = f"alter {whose} set {render('{}', name)}"

@@ -26,7 +26,8 @@ _SETTINGS: Final = """
 """
 # Each query text is in its own database's encoding, so no string function may be applied to it
 _SESSIONS: Final = """
-    select pid, usename, datname, host(client_addr) as client, application_name, backend_type, state, query,
+    select pid, usename, datname, host(client_addr) as client, application_name, backend_type, query,
+        case wait_event when 'SyncRep' then 'active' else state end as state, -- a local commit waits as idle
         wait_event_type || ':' || wait_event as wait, extract(epoch from backend_start)::text as token,
         greatest(extract(epoch from now() - state_change), 0)::float8 as state_s,
         abs(extract(epoch from now() - xact_start))::float8 as transaction_s,

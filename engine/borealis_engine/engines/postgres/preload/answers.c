@@ -13,12 +13,12 @@
    6. While the materializer is far behind, a session sleeps in proportion to the WAL that it has produced: before it
       replies, and in a large statement also before it writes a page. Autovacuum also extends its cost delay. Checkpoints
       never sleep, because page images need them.
+   7. A commit with synchronous_commit = local waits for the volume before its session sends anything (local_commits.c).
 
    This library is loaded ahead of the one for missing pages, so no process waits here while it has claimed pages. */
 #include "preload.h"
 
 #include <errno.h>
-#include <signal.h>
 #include <sys/select.h>
 #include <sys/socket.h>
 #include <sys/uio.h>
@@ -30,6 +30,7 @@
 #include "internals.h"
 #include "layout_proof.h"
 #include "lease.h"
+#include "local_commits.h"
 #include "mailbox.h"
 #include "pressure.h"
 
@@ -63,15 +64,9 @@ static int may_give_up_wait(void) {
   return confirmed_lsn(FLUSHED) < transaction_end() && waits_for_standby();
 }
 
-/* PostgreSQL blocks SIGQUIT only while it handles that signal, and then exits without acknowledging anything. */
-static int is_ending(void) {
-  sigset_t blocked;
-  return !sigprocmask(SIG_BLOCK, NULL, &blocked) && sigismember(&blocked, SIGQUIT);
-}
-
 static void await_volume(void) {
   int before = errno;
-  while (may_give_up_wait() && !is_ending()) sleep_ms(10);
+  while (may_give_up_wait() && !is_quitting()) sleep_ms(10);
   errno = before;
 }
 
@@ -210,13 +205,19 @@ static int await_durable(uint64_t end) {
 READ_AT(pread, off_t)
 READ_AT(pread64, off64_t)
 
-/* --- rules 3 and 5 */
+/* --- rules 3, 5 and 7 */
+
+static int may_send(int fd) {
+  if (!await_local_commits()) return 0;
+  if (is_subscriber()) return await_durable(UINT64_MAX);
+  return !(lease_passed() && fd == client_socket() && serves_user());
+}
 
 ssize_t send(int fd, const void *data, size_t size, int flags) {
   NEXT(send);
   witness_answer(data, size, fd);
   throttle_answer(fd);
-  if ((lease_passed() && fd == client_socket() && serves_user()) || (is_subscriber() && !await_durable(UINT64_MAX))) {
+  if (!may_send(fd)) {
     errno = EPIPE;
     return -1;
   }

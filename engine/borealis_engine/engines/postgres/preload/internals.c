@@ -81,7 +81,14 @@ uint64_t segment_size(void) { return &wal_segment_size ? (uint64_t)wal_segment_s
 int is_process(const char *type) { return GetBackendTypeDesc && !strcmp(GetBackendTypeDesc(MyBackendType), type); }
 
 /* The WAL receiver records SIGTERM in the first variable up to PostgreSQL 17, and later in the second. */
-int is_shutting_down(void) { return ShutdownRequestPending || ProcDiePending || getppid() != PostmasterPid; }
+int is_shutting_down(void) { return ShutdownRequestPending || ProcDiePending || is_orphaned(); }
+int is_orphaned(void) { return getppid() != PostmasterPid; }
+
+/* PostgreSQL blocks SIGQUIT only while it handles that signal, and then exits without acknowledging anything. */
+int is_quitting(void) {
+  sigset_t blocked;
+  return !sigprocmask(SIG_BLOCK, NULL, &blocked) && sigismember(&blocked, SIGQUIT);
+}
 
 /* The offset of `waitLSN` differs between versions, so it is searched for. No other process waits for the same record. */
 static volatile int32_t *find_waiting_state(void) {
@@ -97,6 +104,18 @@ int waits_for_standby(void) { return find_waiting_state() != NULL; }
 int sleeps_for_standby(void) {
   if (!&my_wait_event_info || *my_wait_event_info >> 24 != WAIT_CLASS_IPC) return 0;
   return !strcmp(pgstat_get_wait_event(*my_wait_event_info), "SyncRep");
+}
+
+void report_wait(uint32_t event) { *my_wait_event_info = event; }
+
+/* The number of the wait event differs between versions. */
+uint32_t report_standby_wait(void) {
+  static uint32_t event;
+  for (uint32_t each = WAIT_CLASS_IPC << 24; !event && (each & 0xFF) != 0xFF; each++)
+    if (!strcmp(pgstat_get_wait_event(each), "SyncRep")) event = each;
+  uint32_t before = *my_wait_event_info;
+  report_wait(event);
+  return before;
 }
 
 /* The walsender may do the same just now. It holds SyncRepLock then, which this process needs for its next wait. */

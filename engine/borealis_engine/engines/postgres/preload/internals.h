@@ -15,6 +15,8 @@ uint64_t transaction_end(void);                  /* end LSN of the last record o
 int waits_for_standby(void);                     /* whether this process is in SyncRepWaitForLSN, for that LSN */
 int sleeps_for_standby(void);                    /* whether it waits for its latch there, for any LSN */
 void end_standby_wait(void);                     /* as the walsender does; only while it sleeps there */
+uint32_t report_standby_wait(void);              /* show SyncRep in pg_stat_activity, and return the previous wait event */
+void report_wait(uint32_t event);                /* both only in PostgreSQL */
 uint64_t confirmed_lsn(enum confirmation which); /* by the synchronous standby, which is the volume; 0 before it reports */
 uint64_t log_buffer_size(void);                  /* the most bytes of log that one call writes */
 int may_pause_transaction(void);                 /* whether it has changed data, and is neither committing nor cancelled */
@@ -33,6 +35,8 @@ int is_critical(void);       /* whether it is in a critical section, as for each
 uint64_t segment_size(void);
 int is_process(const char *type); /* by `backend_type` of pg_stat_activity */
 int is_shutting_down(void);       /* whether an auxiliary process is to exit; only in PostgreSQL */
+int is_orphaned(void);            /* whether its postmaster has died; only in PostgreSQL */
+int is_quitting(void);            /* whether it handles an immediate shutdown */
 int may_hold_lock(void);          /* an LWLock, each of which holds off interrupts; only in PostgreSQL */
 /* The replay of DROP DATABASE, and of a database's copy, waits until every process has done this (procsignal.c). So a
    process that waits for replay has to call it. Only in PostgreSQL. */

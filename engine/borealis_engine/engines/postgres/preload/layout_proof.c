@@ -13,7 +13,7 @@ static struct {
   uint64_t users;            /* processes that have loaded the library, not by fork */
   uint64_t witness;          /* from the agent: a process id, or 0 */
   uint64_t proven;           /* from the agent: 1 once all comparisons have passed */
-  uint64_t waited;           /* the LSN for which the witness waited when it logged a warning */
+  uint64_t waited;           /* the LSN for which the witness waited when it logged a warning, or its last local commit */
   uint64_t written, flushed; /* `confirmed_lsn` at the end of its last answer */
   uint64_t socket_found;     /* whether that answer went to `client_socket` */
 } *proof;
@@ -33,6 +33,12 @@ static int is_witness(void) {
 int witness_wait(void) {
   if (!is_witness() || !waits_for_standby()) return 0;
   proof->waited = transaction_end();
+  return 1;
+}
+
+int witness_local_commit(uint64_t end) {
+  if (!is_witness()) return 0;
+  proof->waited = end;
   return 1;
 }
 

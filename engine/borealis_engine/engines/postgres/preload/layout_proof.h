@@ -11,6 +11,8 @@ int layout_proven(void);
 int proof_pending(void); /* whether this server may become a writer, and the layout is not proven yet */
 /* Call it before a write to PostgreSQL's log. Return whether this is the witness, and its commit waits for the volume. */
 int witness_wait(void);
+/* Call it after a commit with synchronous_commit = local. Return whether this is the witness. */
+int witness_local_commit(uint64_t end);
 /* Call it before each `send`. At the end of a reply, the witness records its socket and the confirmed LSNs. */
 void witness_answer(const void *data, size_t size, int fd);
 #pragma GCC visibility pop

@@ -7,6 +7,7 @@
 #include "errors.h"
 #include "internals.h"
 #include "lease.h"
+#include "local_commits.h"
 
 #define CANNOT_CONNECT_NOW (5 | 7 << 6 | ('P' - '0') << 12 | 0 << 18 | 3 << 24) /* MAKE_SQLSTATE of 57P03 */
 #define TOO_MANY_CONNECTIONS (5 | 3 << 6 | 3 << 12)                            /* and of 53300 */
@@ -50,6 +51,7 @@ static bool takes_reserved_connection(void) {
 
 static void check_login(void *port __attribute__((unused)), int status __attribute__((unused))) {
   refuse_unless_admitted();
+  watch_local_commits();
   if (takes_reserved_connection()) RegisterXactCallback(refuse_unless_dba, NULL);
 }
 

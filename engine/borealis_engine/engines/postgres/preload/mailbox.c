@@ -102,6 +102,12 @@ static int await_release(uint64_t end) {
   }
 }
 
+int await_mailbox(uint64_t end) {
+  if (!table || !table->walsender || !layout_proven()) return 0;
+  post_commit();
+  return await_release(end);
+}
+
 /* A subscription waits for the walsender before each of its messages anyway. */
 static int may_post(void) { return layout_proven() && !is_subscriber() && waits_for_standby(); }
 
@@ -114,7 +120,6 @@ int epoll_wait(int fd, struct epoll_event *events, int count, int timeout) {
     return next(fd, events, count, timeout);
   }
   posted = transaction_end();
-  post_commit();
-  if (await_release(posted)) end_standby_wait();
+  if (await_mailbox(posted)) end_standby_wait();
   return 0; /* as after a timeout: SyncRepWaitForLSN checks its state and its interrupts, and may sleep again */
 }

@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "dba.h"
+#include "local_commits.h"
 #include "write_protection.h"
 
 #define SUPERUSER 10          /* BOOTSTRAP_SUPERUSERID */
@@ -36,7 +37,8 @@ static void run_utility(void *plan, const char *text, bool read_only, int contex
                         void *receiver, void *completion) {
   uint32_t user = 0;
   int security = 0;
-  const bool as_superuser = ends_prepared(plan) && is_dba(GetUserId());
+  const bool is_ending = ends_prepared(plan);
+  const bool as_superuser = is_ending && is_dba(GetUserId());
   if (as_superuser) {
     GetUserIdAndSecContext(&user, &security);
     SetUserIdAndSecContext(SUPERUSER, security | LOCAL_USERID_CHANGE);
@@ -44,6 +46,7 @@ static void run_utility(void *plan, const char *text, bool read_only, int contex
   protect_from_writes();
   standard_ProcessUtility(plan, text, read_only, context, parameters, environment, receiver, completion);
   if (as_superuser) SetUserIdAndSecContext(user, security);
+  if (is_ending) note_prepared_end();
 }
 
 /* Extensions are loaded later, so their hooks run around this one, as the user. Other programs have no such hook. */

@@ -12,11 +12,13 @@ from borealis_engine.instance.sql_engine.values import ActiveSession, SessionCou
 from borealis_engine.service.rest import is_resting
 
 # Names and statements are in the encoding of their own database. The send functions return their bytes unchecked.
+# With synchronous_commit = local, PostgreSQL shows a session as idle while its acknowledgment waits for the volume.
 _ACTIVE: Final = f"""
     select coalesce(wait_event_type || ':' || wait_event, 'CPU'), namesend(coalesce(usename, '')),
            namesend(coalesce(datname, '')), substr(textsend(coalesce(query, '')), 1, {READ})
     from pg_stat_activity
-    where state in ('active', 'fastpath function call') and usename is distinct from '{SUPERUSER}'
+    where (state in ('active', 'fastpath function call') or wait_event = 'SyncRep')
+      and usename is distinct from '{SUPERUSER}'
       and backend_type in ('client backend', 'parallel worker', 'autovacuum worker')
 """
 _NAME: Final = re.compile(r'"[^"\']{1,63}"')  # any other may be a stray quote with literals behind it
