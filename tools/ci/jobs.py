@@ -46,6 +46,7 @@ NIGHTLY_TARGETS: Final = (
     *(f"installcheck MYSQL_SERIES=9.7 ENGINE=mysql PARTS={part}" for part in MYSQL_PARTS),
     "soak MINUTES=1 PG_MAJOR=19",
     "soak MINUTES=1 ENGINE=mysql MYSQL_SERIES=9.7",
+    "tour ENGINE=mysql MYSQL_SERIES=9.7",
     "test-files FILES=engine/tests/search/test_binlog_search.py MYSQL_SERIES=9.7",
 )
 TARGETS: Final = {Tier.CORE: CORE_TARGETS, Tier.POOL: POOL_TARGETS, Tier.NIGHTLY: NIGHTLY_TARGETS}

@@ -8,6 +8,7 @@ from borealis_engine.testing.programs import PROGRAMS, find_programs
 
 from ..cluster.upgrading import with_versions
 
+MYSQL_SERIES = os.environ.get("MYSQL_SERIES", "8.4")  # with which the tour begins
 # Only Debian's suite unstable has this series, and it keeps no earlier release. The tour uses this one or none.
 NEXT_MYSQL = "9.7.4"
 NEXT_MYSQL_BIN = PROGRAMS / "mysql-9.7" / "bin"

@@ -9,13 +9,15 @@ from borealis_local.soak.startup import ENCRYPTED, KEY
 
 from ..cluster.upgrading import check_integrity, read_version, refuse
 from ..cluster.upgrading_mysql import read_series
-from .servers import NEXT_MYSQL, has_next_mysql
+from .servers import MYSQL_SERIES, NEXT_MYSQL, has_next_mysql
 from .tour import apply_secret, await_condition, format_time
 
 pytestmark = pytest.mark.tour
 
 
 def test_major_upgrade(tour, shop):
+    if tour.is_mysql and NEXT_MYSQL.startswith(MYSQL_SERIES):
+        pytest.skip("the tour has begun with the latest series")
     if tour.is_mysql and not has_next_mysql():
         pytest.skip(f"the pinned MySQL {NEXT_MYSQL} is not installed: run tools/prepare mysql-9.7, or renew the pin")
     read = read_series if tour.is_mysql else read_version

@@ -20,7 +20,7 @@ from borealis_local.soak.startup import start_cluster
 from borealis_local.statuses import StatusReader
 
 from ..cluster.incidents import PASSWORD, USER
-from .servers import find_servers
+from .servers import MYSQL_SERIES, find_servers
 
 RATE = 10  # commits a second
 SPEC = {
@@ -33,7 +33,7 @@ SPEC = {
 }
 BY_ENGINE = {
     "postgresql": {"engineVersion": "17", "parameters": {"wal_level": "logical"}},
-    "mysql": {"engineVersion": "8.4", "binlogRetention": 1},
+    "mysql": {"engineVersion": MYSQL_SERIES, "binlogRetention": 1},
 }
 
 

@@ -166,7 +166,7 @@ class Rows:
         event = bytearray(self.head + b"".join(self.bitmaps) + self.images)
         time, _, server, _, position, flags = EVENT_HEAD.unpack_from(event)
         EVENT_HEAD.pack_into(event, 0, time, self.change, server, len(event) + CHECKSUM, position, flags)
-        event[FLAGS_AT] = event[_FLAGS] & ~_ENDS_STATEMENT | ends_statement
+        event[FLAGS_AT] = event[FLAGS_AT] & ~_ENDS_STATEMENT | ends_statement
         return bytes(event) + zlib.crc32(event).to_bytes(CHECKSUM, "little")
 
 
