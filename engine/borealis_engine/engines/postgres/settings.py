@@ -22,6 +22,7 @@ from borealis_engine.contract.settings import (
 )
 from borealis_engine.engines.postgres.formats.majors import (
     ALTER_SYSTEM_SINCE,
+    IO_METHOD_SINCE,
     LAYOUTS,
     ORIGINS_SINCE,
     RESERVED_SINCE,
@@ -229,6 +230,8 @@ def command_line(major: int, *, has_clients: bool = True, is_hot: bool = True) -
         known["allow_alter_system"] = "off"
     if major >= ORIGINS_SINCE:
         known[ORIGINS] = str(MOST_ORIGINS)
+    if major >= IO_METHOD_SINCE:
+        known["io_method"] = "sync"  # only then do scans announce their pages, so that missing ones are prefetched
     if not has_clients:
         workers = "autovacuum_worker_slots" if major >= WORKER_SLOTS_SINCE else "autovacuum_max_workers"
         known[workers] = str(REPLAY_WORKERS)

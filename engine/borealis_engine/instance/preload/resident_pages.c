@@ -6,8 +6,12 @@
 #include "missing_map.h"
 
 #include <fcntl.h>
+#include <linux/magic.h>
 #include <pthread.h>
+#include <stdlib.h>
 #include <string.h>
+#include <sys/utsname.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 
 #define MAX_NAPS 2000 /* a fifth of a second, for which calls on leaving pages may have to wait */
@@ -22,14 +26,28 @@ struct pages {
 static pthread_rwlock_t looking = PTHREAD_RWLOCK_INITIALIZER; /* read-locked while an agent thread points to extents */
 static pthread_mutex_t listing = PTHREAD_MUTEX_INITIALIZER;   /* guards the chains, the free places, and `tracked` */
 
-/* Wait for the server's running file calls to return. Return -EBUSY if one takes too long. */
+/* Wait for the server's running file calls to return. Return -EBUSY if one takes too long.
+   They are all listed first. Otherwise each busy process would add a wait for a call that has begun meanwhile. */
 static long await_calls(struct map *map) {
-  int naps = 0;
-  for (struct process *each = map->processes; each < map->processes + PROCESSES; each++) {
-    for (uint64_t call = get(&each->call); call && get(&each->call) == call && !is_dead(get(&each->pid)); nap())
-      if (++naps == MAX_NAPS) return -EBUSY;
+  struct {
+    struct process *process;
+    uint64_t call;
+  } *running = malloc(PROCESSES * sizeof *running);
+  if (!running) return -ENOMEM;
+  size_t count = 0;
+  for (struct process *each = map->processes; each < map->processes + PROCESSES; each++)
+    if ((running[count].call = get(&each->call))) running[count++].process = each;
+  for (int naps = 0; count && naps < MAX_NAPS;) {
+    struct process *last = running[count - 1].process;
+    if (get(&last->call) != running[count - 1].call || is_dead(get(&last->pid))) {
+      count--;
+    } else {
+      nap();
+      naps++;
+    }
   }
-  return 0;
+  free(running);
+  return count ? -EBUSY : 0;
 }
 
 /* --- extents */
@@ -323,10 +341,39 @@ static void omit_vacant(struct map *map, const struct pages *wanted, uint64_t co
   pthread_mutex_unlock(&listing);
 }
 
+/* Whether punching a hole first writes its dirty pages, and waits for them (xfs_flush_unmap_range, ext4_punch_hole). */
+static int flushes_before_punch(int fd) {
+  struct statfs system;
+  struct utsname kernel;
+  if (fstatfs(fd, &system) || uname(&kernel)) return 0;
+  return system.f_type == XFS_SUPER_MAGIC || (system.f_type == EXT4_SUPER_MAGIC && strverscmp(kernel.release, "6.15") < 0);
+}
+
+static long sync_run(int fd, uint64_t first, uint64_t count, const void *flags) {
+  return sync_file_range(fd, (off_t)(first * PAGE), (off_t)(count * PAGE), *(const unsigned *)flags) ? -errno : 0;
+}
+
+static long sync_pages(const struct pages *wanted, const int *fds, uint64_t count, unsigned flags) {
+  long error = 0;
+  for (uint64_t at = 0; at < count; at++)
+    for (uint64_t word = 0; word < WORDS && !error; word++)
+      error = each_run(wanted[at].bits[word], wanted[at].number * EXTENT_PAGES + word * 64, fds[at], sync_run, &flags);
+  return error;
+}
+
+/* Make those writes concurrently, and before sessions have to wait for the pages. */
+static long write_back(const struct pages *wanted, const int *fds, uint64_t count) {
+  if (!count || !flushes_before_punch(fds[0])) return 0;
+  long error = sync_pages(wanted, fds, count, SYNC_FILE_RANGE_WRITE);
+  return error ? error : sync_pages(wanted, fds, count, SYNC_FILE_RANGE_WAIT_BEFORE);
+}
+
 /* Evict pages of `count` extents of the map, whose files are open as `fds`. The caller has a copy of each page as it was
    at the last `borealis_collect`, and fills none meanwhile. Pages stay that were written since then, or used since the
    last `borealis_take_used`. Return the number of evicted pages; -EBUSY is worth another attempt. */
 long borealis_evict(struct map *map, const struct pages *wanted, const int *fds, uint64_t count) {
+  long error = write_back(wanted, fds, count);
+  if (error) return error;
   for (uint64_t at = 0; at < count; at++) mark_leaving(map, &wanted[at], ~0ULL);
   long taken = await_calls(map);
   for (uint64_t at = 0; at < count; at++) {

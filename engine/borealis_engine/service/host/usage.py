@@ -25,7 +25,8 @@ def measure_container(cgroup: Path = CGROUP) -> Usage | None:
     try:
         lines = (cgroup / "cpu.stat").read_text() + (cgroup / "memory.stat").read_text()
         values = {name: int(value) for name, value in map(str.split, lines.splitlines())}
-        return Usage(cpu_s=values["usage_usec"] / 1e6, private=values["anon"], shared=values["shmem"])
+        private = values["anon"] + values.get("pagetables", 0)  # each backend has its own for the shared buffers
+        return Usage(cpu_s=values["usage_usec"] / 1e6, private=private, shared=values["shmem"])
     except (OSError, KeyError, ValueError):
         return None
 

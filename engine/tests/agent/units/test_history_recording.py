@@ -105,7 +105,7 @@ def test_only_a_new_volume_hides_its_statements_by_default(asked, old_and_new):
 def test_a_container_is_measured_by_its_cgroup_without_the_file_cache(tmp_path, monkeypatch):
     monkeypatch.setattr(os, "getpid", lambda: 1)
     (tmp_path / "cpu.stat").write_text("usage_usec 2500000\nuser_usec 1\n")
-    (tmp_path / "memory.stat").write_text("anon 100\nfile 900\nshmem 20\n")
+    (tmp_path / "memory.stat").write_text("anon 70\npagetables 30\nfile 900\nshmem 20\n")
     assert measure_container(tmp_path) is None
     (tmp_path / "memory.current").write_text("1000\n")
     assert measure_container(tmp_path) == (2.5, 100, 20)

@@ -54,6 +54,7 @@ ALTER_SYSTEM_SINCE: Final = 17  # allow_alter_system
 LOGIN_TRIGGERS_SINCE: Final = 17  # and event_triggers, which turns them off
 SUBSCRIPTIONS_SINCE: Final = 17  # pg_upgrade keeps their state, if this is the old version
 ORIGINS_SINCE: Final = 18  # max_active_replication_origins
+IO_METHOD_SINCE: Final = 18
 WORKER_SLOTS_SINCE: Final = 18  # autovacuum_worker_slots
 CARRIED_SINCE: Final = 18  # pg_upgrade keeps the planner's statistics
 ALL_FROZEN_SINCE: Final = 18  # pg_class has relallfrozen
