@@ -1855,6 +1855,16 @@ spec:
                         change replaces the pods, and the old ones serve their clients for at most an hour.
                       type: object
                       properties: *resources
+                materializer:
+                  description: The pod that replays the log into page images. Its speed limits the sustained write rate.
+                  type: object
+                  properties:
+                    resources:
+                      description: >-
+                        CPU and memory of the materializer. The defaults follow those of an instance. A change replaces only this
+                        pod. While no Kubernetes node has room for it, a smaller one stands in.
+                      type: object
+                      properties: *resources
                 customEndpoints:
                   description: Additional endpoints, each of which points to a subset of the instances. Changes require no restart.
                   type: array

@@ -745,6 +745,7 @@ events:
     DeletionScheduled: Condition `DeletionScheduled` has appeared, or its message has changed.
     DeclaredObjectVanished: A Database or a DatabaseRole reports `Renamed`, `Dropped` or `Rewound`. The message names the way back.
     FailoverStarted: The writer has been lost. The message names the candidate, or what the election is waiting for.
+    MaterializerReduced: No Kubernetes node takes the materializer, so a smaller one stands in.
     LoadBalancerReplaced: A load balancer is recreated with another address, to make it internal or to change its class.
     StorageDegraded: Condition `StorageHealthy` became False.
     ReplacementStarted: A new member is joining to replace one that is lost, unreachable or slow.

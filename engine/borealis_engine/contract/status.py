@@ -310,6 +310,7 @@ class InstanceStatus(JsonValue):
     fetch_error: str = ""  # a file or source whose pages cannot be fetched, and why; empty if there is none
     image_lsn: int = 0  # the start of the newest page image that this writer or materializer knows to be complete
     disk_needed: int = 0  # bytes, if its disk does not hold what this materializer needs for one image
+    bottleneck: str | None = None  # what this materializer waits for: cpu, io, memory or ""; None: not known
     next_image: int = 0  # bytes that this materializer expects to upload for the next image, for one copy
     # Sessions were recently throttled for the materializer; None: not a writer that can throttle
     throttled: bool | None = None

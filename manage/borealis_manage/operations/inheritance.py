@@ -14,6 +14,7 @@ OF_THE_ENGINE: Final = ("parameters", "extensions", "proxy", "imageVariant", "bi
 NOT_INHERITED: Final = (
     *("backup", "backupRetentionPeriod", "backtrackWindow"),  # a copy for a test would fill the store and its disks
     *("readers", "readerAutoscaling"),  # it has no clients yet
+    "materializer",  # nor the source's writes
     "customEndpoints",  # their members are the source's instances
     "masterUserSecret",  # the users of the copy must not learn the source's password
     "services",  # their annotations claim the source's addresses and names in the DNS

@@ -46,7 +46,7 @@ from borealis_operator.api.fields import (
 from borealis_operator.api.iam import IamSpec, parse_iam
 from borealis_operator.api.log_export import parse_log_export
 from borealis_operator.api.monitoring import parse_monitoring
-from borealis_operator.api.names import INSTANCE, READER, SKIP_BACKUP, STORAGE, WRITER
+from borealis_operator.api.names import INSTANCE, MATERIALIZER, READER, SKIP_BACKUP, STORAGE, WRITER
 from borealis_operator.api.parameters import (
     SortedParameters,
     parse_parameters,
@@ -158,6 +158,7 @@ class ClusterSpec:
     asked_version: str = ""  # `spec.engineVersion` as the user wrote it
     image_variant: str = ""
     instance_class: str = ""
+    materializer_resources: Resources = field(default_factory=Resources)  # each empty value has a default
     instance_placement: Placement = field(default_factory=Placement)  # also of the materializer
     storage_placement: Placement = field(default_factory=Placement)
     # Three zones, or empty to let the operator choose; applies only when the volume is created
@@ -354,7 +355,8 @@ def parse_spec(spec: Raw, status: ClusterStatus, catalogue: Catalogue, *, create
         database_name=parse_database_name(spec, engine),
         master_username=parse_master_username(spec, engine),
         master_secret=_secret_name(spec),
-        resources=serverless.resources if serverless else _instance_resources(spec, engine),
+        resources=serverless.resources if serverless else _server_resources(spec, INSTANCE, engine),
+        materializer_resources=_server_resources(spec, MATERIALIZER, engine),
         serverless=serverless,
         ttl_s=duration(spec, "ttl", "spec.ttl", default="") if "ttl" in spec else 0.0,
         scratch=parse_scratch(spec),
@@ -450,10 +452,10 @@ def _storage(spec: Raw) -> StorageSpec:
     )
 
 
-def _instance_resources(spec: Raw, engine: EngineProfile) -> Resources:
-    asked = parse_resources(spec, INSTANCE)
+def _server_resources(spec: Raw, component: str, engine: EngineProfile) -> Resources:
+    asked = parse_resources(spec, component)
     if shortage := describe_shortage(engine, asked):
-        raise ConfigInvalid("spec.instance.resources.memory", shortage, "raise it, or leave it out")
+        raise ConfigInvalid(f"spec.{component}.resources.memory", shortage, "raise it, or leave it out")
     return asked
 
 

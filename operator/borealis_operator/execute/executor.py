@@ -137,7 +137,7 @@ class Executor:
     async def _write(self, namespace: str, action: do.Create | do.Apply | do.Replace | do.Patch | do.Delete) -> None:
         match action:
             case do.Create():
-                await self._create(action.manifest)
+                await self._create(action.manifest, action.fallback)
             case do.Apply():
                 await self.kube.apply(action.manifest)
             case do.Replace():
@@ -159,12 +159,16 @@ class Executor:
         except KubeError as error:
             log.warning("could not post event %s for cluster %s: %s", action.reason, cluster.key, error)
 
-    async def _create(self, manifest: Manifest) -> None:
+    async def _create(self, manifest: Manifest, fallback: Manifest | None = None) -> None:
         """Create an object that the cluster lacks. Raise NameTaken if an unrelated object has its name."""
         try:
             await self.kube.create(manifest)
         except AlreadyExists as error:
             raise NameTaken(manifest["kind"], manifest["metadata"]["name"]) from error
+        except KubeError as error:
+            if fallback and not isinstance(error, Conflict | KubeDown):
+                await self._create(fallback)
+            raise
 
     async def _patch(self, namespace: str, action: do.Patch) -> None:
         try:

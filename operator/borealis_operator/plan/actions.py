@@ -29,6 +29,7 @@ class Create:
     """Create a Kubernetes object that must not exist yet."""
 
     manifest: Manifest
+    fallback: Manifest | None = None  # created instead if the API server refuses it; the refusal is still reported
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

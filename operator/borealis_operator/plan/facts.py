@@ -310,8 +310,8 @@ class Facts:
 
     @property
     def materializer_pods(self) -> tuple[Pod, ...]:
-        """The pods that create the volume's page images. They never serve clients and are never promoted."""
-        return tuple(p for p in self.pods if p.component == MATERIALIZER)
+        """The pods that create the volume's page images. They never serve clients. Unschedulable ones come last."""
+        return tuple(sorted((p for p in self.pods if p.component == MATERIALIZER), key=lambda p: p.unschedulable))
 
     @property
     def replicas(self) -> Mapping[str, InstanceStatus]:

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from borealis_operator.api.fields import Manifest, section, timestamp
-from borealis_operator.api.names import ANNOTATION_NODE, LABEL_COMPONENT, PROXY, STORAGE
+from borealis_operator.api.names import ANNOTATION_NODE, LABEL_COMPONENT, MATERIALIZER, PROXY, STORAGE
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.architecture import describe_mismatch
@@ -81,7 +81,9 @@ def _scheduling(pod: Manifest, facts: Facts) -> PodProblem | None:
     component = section(pod, "metadata", "labels").get(LABEL_COMPONENT)
     storage = component == STORAGE
     size = (
-        f"spec.{component}.resources" if component in (STORAGE, PROXY) else "spec.instance.resources or dbInstanceClass"
+        f"spec.{component}.resources"
+        if component in (STORAGE, PROXY, MATERIALIZER)
+        else "spec.instance.resources or dbInstanceClass"
     )
     part = "spec.storage" if storage else "spec.instance"
     remedy = (describe_misplacement(facts, _name(pod)) if storage else describe_mismatch(facts)) or (

@@ -14,11 +14,12 @@ from borealis_operator.plan.cluster.encryption import KEY_AVAILABLE, KEY_CREDENT
 from borealis_operator.plan.cluster.tasks import TASKS_RUNNING
 from borealis_operator.plan.compatibility import COMPATIBLE
 from borealis_operator.plan.conditions import NO_EVIDENCE, Condition
+from borealis_operator.plan.instances.back_pressure import WRITES_UNTHROTTLED
 from borealis_operator.plan.instances.backup import PENDING, READY, UNVERIFIED, VERIFIED
 from borealis_operator.plan.instances.cache import CACHE_SUFFICIENT
 from borealis_operator.plan.instances.copies import COPIES_EQUAL, NOT_COMPARED, REPLAY_RUNNING
 from borealis_operator.plan.instances.log_export import AUDIT_READY, EXPORT_PENDING, LOGS_EXPORTED
-from borealis_operator.plan.instances.report import PAGES_AVAILABLE, WRITES_UNTHROTTLED
+from borealis_operator.plan.instances.report import PAGES_AVAILABLE
 from borealis_operator.plan.instances.slots import SLOTS_HEALTHY
 from borealis_operator.plan.instances.writer_losses import WRITER_STABLE
 from borealis_operator.plan.lifecycle.deletion import HOLDS

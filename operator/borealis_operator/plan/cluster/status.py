@@ -37,6 +37,7 @@ from borealis_operator.plan.compatibility import COMPATIBLE, compatibility_condi
 from borealis_operator.plan.conditions import Condition, condition, stamp_conditions, with_stall
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.architecture import render_architecture
+from borealis_operator.plan.instances.back_pressure import WRITES_UNTHROTTLED
 from borealis_operator.plan.instances.backup import (
     EARLIEST,
     LATEST,
@@ -51,7 +52,6 @@ from borealis_operator.plan.instances.log_export import AUDIT_READY, LOGS_EXPORT
 from borealis_operator.plan.instances.report import (
     PAGES_AVAILABLE,
     WRITER_AVAILABLE,
-    WRITES_UNTHROTTLED,
     instance_conditions,
 )
 from borealis_operator.plan.instances.settings import render_accepted

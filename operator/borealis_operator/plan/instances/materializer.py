@@ -5,28 +5,35 @@ The pod also proves that every commit can be replayed, so it runs even on an idl
 The pod is disposable: a replacement continues from the newest page image, and two can safely run at the same time. This
 module therefore needs no state. A new engine image simply recreates the pod: immediately, or after the storage nodes if
 all pods are being upgraded.
+
+While the nodes or a quota leave no room for the pod, a small one stands in, so that backup and page images continue.
 """
 
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
-from typing import Final
+from typing import Any, Final
 
 from borealis_engine.contract.operations import Operation
-from borealis_engine.contract.quantities import parse_bytes, parse_quantity
+from borealis_engine.contract.quantities import parse_bytes
 from borealis_engine.contract.volume import VolumeConfig
 
 from borealis_operator.api.names import materializer_name
-from borealis_operator.api.pods.memory import NEEDS
 from borealis_operator.api.pods.pod_request import PodRequest
-from borealis_operator.api.pods.resources import Resources
 from borealis_operator.api.pods.scratch import Scratch, read_scratch
 from borealis_operator.plan.actions import Action, Announce, Create, Delete, InOrder
 from borealis_operator.plan.compatibility import find_incompatible
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.architecture import choose_architecture
 from borealis_operator.plan.instances.assessment import InstancesAssessment
+from borealis_operator.plan.instances.materializer_size import (
+    ANNOTATION_STAND_IN,
+    FIELD,
+    choose_size,
+    choose_small_size,
+    read_replaced_digest,
+)
 from borealis_operator.plan.instances.placement import choose_instance_zone, divide_hosts
-from borealis_operator.plan.instances.pod_replacement import find_certain_loss, pod_suffix
+from borealis_operator.plan.instances.pod_replacement import UNPLACED_S, find_certain_loss, pod_suffix
 from borealis_operator.plan.instances.quota import find_wrong_fields
 from borealis_operator.plan.restarts import await_storage, describe_hold, describe_upgrade, image_of
 from borealis_operator.plan.storage.readiness import describe_lag
@@ -35,8 +42,8 @@ from borealis_operator.render.placement import PodPosition
 from borealis_operator.render.pods import render_materializer_pod
 
 SILENT_S: Final = 60.0  # nothing is urgent, and a new pod has to fetch its pages again
-CPU: Final = "50m"  # half of what the smallest instance reserves, so that clients come first
-MEMORY: Final = "2Gi"  # at most
+RETRY_S: Final = 3600.0  # between two attempts to replace a stand-in
+TRYING_S: Final = 2 * UNPLACED_S  # of each; a pod that stayed pending for good would hold up maintenance
 GIB: Final = 1 << 30
 
 
@@ -54,18 +61,43 @@ def materializer_steps(a: InstancesAssessment, *, final: bool = False) -> Iterat
     present = sorted((p for p in facts.materializer_pods if not p.terminating), key=_keep_priority)
     judged = {pod.name: _explain_replacement(a, pod, final=final) for pod in present}
     good = [pod for pod in present if not judged[pod.name]]
+    stand_in = next((pod for pod in reversed(good) if read_replaced_digest(facts, pod)), None)
+    regular = next((pod for pod in reversed(good) if not read_replaced_digest(facts, pod)), None)
+    if regular and regular.node:
+        stand_in = None
     parts = list[Create | Delete | Announce]()
     for pod in present:
-        reason = judged[pod.name] or ("" if pod is good[-1] else "there is another one")
-        if reason:
+        if pod not in (regular, stand_in):
+            reason = judged[pod.name] or "there is another one"
             parts.append(Delete(kind="Pod", name=pod.name, uid=pod.uid))
             parts.append(Announce(reason="MaterializerReplaced", message=f"{pod.name} is deleted: {reason}"))
-    pages = a.storage.pages
-    is_needed = facts.cluster.status.epoch > 0 and (pages.can_be_kept or facts.cluster.spec.backup is not None)
-    is_needed = is_needed and not facts.cluster.spec.temporary  # its commits need no proof
-    if not good and (present or pages.due or is_needed):
-        parts.append(Create(manifest=_render(facts, config, lost=present)))
+    may_try = stand_in is None or max(facts.now - stand_in.created, 0) % RETRY_S < TRYING_S
+    if regular is None and may_try and (present or _is_needed(a)):
+        manifest = _render(facts, config, _request_materializer(facts), lost=present)
+        parts.append(Create(manifest=manifest, fallback=None if stand_in else _render_stand_in(facts, config, present)))
+    if regular and regular.unschedulable and not stand_in and (small := _render_stand_in(facts, config, present)):
+        message = f"no Kubernetes node takes the materializer, so a smaller one stands in: add a node, or lower {FIELD}"
+        parts += Create(manifest=small), Announce(reason="MaterializerReduced", message=message, warning=True)
     yield from [InOrder(parts=tuple(parts))] if len(parts) > 1 else parts  # a refusal must not end the pass
+
+
+def _is_needed(a: InstancesAssessment) -> bool:
+    """Return whether a page image is due, or there are commits to prove. Those of a temporary clone need no proof."""
+    cluster = a.facts.cluster
+    pages = a.storage.pages
+    has_work = cluster.status.epoch > 0 and (pages.can_be_kept or cluster.spec.backup is not None)
+    return pages.due or (has_work and not cluster.spec.temporary)
+
+
+def _render_stand_in(facts: Facts, config: VolumeConfig, lost: list[Pod]) -> dict[str, Any] | None:
+    """Return a materializer of the small size; None if that is the requested size anyway."""
+    digest = _request_materializer(facts).digest
+    small = _request_materializer(facts, small=True)
+    if small.digest == digest:
+        return None
+    manifest = _render(facts, config, small, lost=lost)
+    manifest["metadata"]["annotations"][ANNOTATION_STAND_IN] = digest
+    return manifest
 
 
 def _keep_priority(pod: Pod) -> tuple[bool, float]:
@@ -95,8 +127,8 @@ def _explain_replacement(a: InstancesAssessment, pod: Pod, *, final: bool) -> st
     # A deletion may need the new image to store a Snapshot, and the storage nodes are no longer upgraded
     if not facts.cluster.deleting:
         request = defer_image(a, pod, request)
-    if not request.is_met_by(live):
-        return "the engine's image, spec.instance or the settings of the backup have changed"
+    if not request.is_met_by(live) and read_replaced_digest(facts, pod) != request.digest:
+        return "the engine's image, spec.instance, spec.materializer or the settings of the backup have changed"
     wanted = _choose_scratch(facts, [pod])
     has = read_scratch(live)
     larger = wanted.size and has.size and parse_bytes(wanted.size) > parse_bytes(has.size)
@@ -133,12 +165,12 @@ def _choose_scratch(facts: Facts, present: Iterable[Pod]) -> Scratch:
     return replace(asked, size=sizes[max(sizes)])
 
 
-def _render(facts: Facts, config: VolumeConfig, *, lost: list[Pod]) -> dict[str, object]:
+def _render(facts: Facts, config: VolumeConfig, request: PodRequest, *, lost: list[Pod]) -> dict[str, Any]:
     return render_materializer_pod(
         facts.cluster,
         materializer_name(facts.cluster.name, pod_suffix(facts.entropy, "")),
         config,
-        request=_request_materializer(facts),
+        request=request,
         position=place_beside_instances(facts, config, lost=lost),
         scratch=_choose_scratch(facts, lost),
     )
@@ -160,38 +192,26 @@ def place_beside_instances(facts: Facts, config: VolumeConfig, *, lost: list[Pod
     return PodPosition(zone=zone, pinned=not is_stand_in(zone), avoid=avoid, architecture=choose_architecture(facts))
 
 
-def _request_materializer(facts: Facts) -> PodRequest:
-    """Return the resources and other settings of the materializer pod.
+def _request_materializer(facts: Facts, *, small: bool = False) -> PodRequest:
+    """Return the resources and other settings of the materializer pod, or of its `small` stand-in.
 
     Creating a Snapshot's page image needs memory for a second server. Changing the memory restarts the pod, so the
     extra memory is kept until the last Snapshot with such an image is deleted.
     """
-    if facts.volume is None:
-        return request_beside_instances(facts)
-    config = facts.volume.config
-    imaged = {each.uid for each in facts.snapshots}.intersection(loan.clone for loan in config.loans)
-    return request_beside_instances(facts, second_server=bool(config.snapshot_due or imaged))
+    second_server = False
+    if facts.volume is not None:
+        config = facts.volume.config
+        imaged = {each.uid for each in facts.snapshots}.intersection(loan.clone for loan in config.loans)
+        second_server = bool(config.snapshot_due or imaged)
+    choose = choose_small_size if small else choose_size
+    return replace(request_beside_instances(facts), resources=choose(facts, second_server=second_server))
 
 
-def request_beside_instances(facts: Facts, *, second_server: bool = False) -> PodRequest:
-    """Return the pod settings for a materializer, gateway or upgrader, derived from those of the instances.
-
-    The pod requests little CPU. It gets the instances' memory, clamped to a range whose minimum is higher if it must
-    run a `second_server`.
-    """
+def request_beside_instances(facts: Facts) -> PodRequest:
+    """Return the pod settings for a gateway or an upgrader, derived from those of the instances."""
     spec = facts.cluster.spec
-    asked = facts.classes.get(spec.instance_class, spec.resources)
-    if spec.serverless:
-        asked = Resources(cpu_limit=asked.cpu_limit, memory_limit=MEMORY)
-    needs = NEEDS[spec.engine]
-    least = needs.least_verifying if second_server or (spec.backup and spec.backup.verify_schedule) else needs.least
-    resources = replace(
-        asked,
-        cpu=min(CPU, asked.cpu_limit or CPU, key=parse_quantity),
-        memory=asked.memory and max(min(asked.memory, MEMORY, key=parse_quantity), least, key=parse_quantity),
-    )
     return PodRequest(
-        resources=resources,
+        resources=choose_small_size(facts),
         placement=spec.instance_placement,
         scratch=spec.scratch,
         image=spec.image,

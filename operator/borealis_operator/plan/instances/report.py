@@ -10,6 +10,7 @@ from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.assessment import InstancesAssessment
 from borealis_operator.plan.instances.autoscaling import autoscaling_conditions
+from borealis_operator.plan.instances.back_pressure import throttle_conditions
 from borealis_operator.plan.instances.backup import backup_conditions, verification_conditions
 from borealis_operator.plan.instances.cache import describe_refused_start
 from borealis_operator.plan.instances.copies import copy_conditions
@@ -28,7 +29,6 @@ from borealis_operator.plan.rollout.renewal import renewal_conditions, renewal_e
 WRITER_AVAILABLE: Final = "WriterAvailable"
 PAGES_AVAILABLE: Final = "PagesAvailable"
 TABLES_HAVE_KEYS: Final = "TablesHaveKeys"
-WRITES_UNTHROTTLED: Final = "WritesUnthrottled"
 
 
 def instance_conditions(a: InstancesAssessment) -> Iterator[Condition]:
@@ -135,21 +135,3 @@ def keyless_conditions(facts: Facts) -> Iterator[Condition]:
             f"{', '.join(writer.keyless)}; add one with ALTER TABLE ... ADD PRIMARY KEY"
         )
         yield condition(TABLES_HAVE_KEYS, False, "PrimaryKeyMissing", message)
-
-
-def throttle_conditions(facts: Facts) -> Iterator[Condition]:
-    """Yield the WritesUnthrottled condition, if there is a writer whose release supports back-pressure."""
-    status = facts.writer.instance_status if facts.writer else None
-    if status is None or status.throttled is None:
-        return
-    if not facts.cluster.spec.storage.back_pressure:
-        yield condition(WRITES_UNTHROTTLED, True, "BackPressureOff", "spec.storage.backPressure is false")
-    elif status.throttled:
-        message = (
-            "the sessions that write most are slowed down, because the materializer is far behind; this is normal in "
-            "a bulk load; otherwise check that its node has spare CPU, raise spec.storage.replayTarget, or set "
-            "spec.storage.backPressure to false"
-        )
-        yield condition(WRITES_UNTHROTTLED, False, "MaterializerBehind", message)
-    else:
-        yield condition(WRITES_UNTHROTTLED, True, "Unthrottled", "no session is slowed down for the materializer")

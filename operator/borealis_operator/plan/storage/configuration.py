@@ -94,6 +94,7 @@ def make_config(
         page_copies=page_copies,
         sized_defaults=True,
         private_statements=True,
+        sized_materializer=True,
     )
 
 

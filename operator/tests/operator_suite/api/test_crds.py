@@ -61,6 +61,7 @@ SERVICE = {
 }
 US = {"region": "us", "address": "us.example.com:7403", "certificate": make_gateway_pair("us", 1e9).certificate.pem}
 FULL: dict[str, Any] = {
+    "materializer": {"resources": {"cpu": "1", "cpuLimit": "2", "memory": "3Gi"}},
     "availabilityZones": ["a", "b", "c"],
     "services": {"writer": SERVICE, "reader": SERVICE},
     "customEndpoints": [{"name": "reports", "endpointType": "ANY", "excludedMembers": ["orders-instance-2"]}],
@@ -279,6 +280,7 @@ def test_defaults_of_schema_and_parser_agree() -> None:
 
 
 REFUSED = {
+    "memory of the materializer": {"materializer": {"resources": {"memory": "much"}}},
     "threshold": {"monitoring": {"thresholds": {"lockWait": "soon"}}},
     "query without sql": {"monitoring": {"queries": [{"name": "orders"}]}},
     "query name": {"monitoring": {"queries": [{"name": "open-orders", "sql": "table t"}]}},

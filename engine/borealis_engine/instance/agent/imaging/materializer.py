@@ -44,6 +44,7 @@ from borealis_engine.instance.sql_engine.values import ReplayProgress
 from borealis_engine.service.host.account import make_private
 from borealis_engine.service.host.disk_space import DiskSpace
 from borealis_engine.service.host.errors import DiskTooSmall, InstanceError, OtherVersion
+from borealis_engine.service.host.stalls import find_bottleneck
 from borealis_engine.service.rest import is_resting
 from borealis_engine.volume.client.errors import Cause
 from borealis_engine.volume.client.members import Members
@@ -144,7 +145,9 @@ class Materializer:
         problem = imaging.problem if imaging else ""
         if self._failures >= REPEATED:
             problem = self._failure
-        status = replace(self.attachment.status, disk_needed=self._disk_needed, backup=backup)
+        status = replace(
+            self.attachment.status, disk_needed=self._disk_needed, backup=backup, bottleneck=find_bottleneck()
+        )
         status = replace(
             status, snapshot_images=self._snapshots.made, faults={**status.faults, **self._snapshots.faults}
         )
