@@ -12,14 +12,24 @@ IDLE_S: Final = 1.0
 ASK_S: Final = 0.25  # each question for a status is a TLS handshake
 
 
-def await_idle(cluster: MeasuredCluster[Any]) -> None:
-    """Wait until the materializer has replayed the log of this moment, and then has had nothing to do for a while."""
+def await_materializer(cluster: MeasuredCluster[Any]) -> None:
+    """Wait until the materializer has replayed the log of this moment."""
     end = cluster.flushed()
     statuses = cluster.statuses()
 
+    def has_replayed() -> bool:
+        return any(each.replay_lsn >= end for each in statuses.materializers())
+
+    cluster.until(has_replayed, "the materializer does not catch up", seconds=COMMAND_S, every=ASK_S)
+
+
+def await_idle(cluster: MeasuredCluster[Any]) -> None:
+    """Wait until the materializer has replayed the log of this moment, and then has had nothing to do for a while."""
+    await_materializer(cluster)
+
     def is_idle() -> bool:
         pod, main = cluster.materializer()
-        if not pod or not any(each.replay_lsn >= end for each in statuses.materializers()):
+        if not pod:
             return False
         meter = Meter({main: pod})
         time.sleep(IDLE_S)

@@ -10,6 +10,7 @@ from benchmarks.parts import (
     cache_cost,
     collection,
     console,
+    contended,
     failover,
     features,
     idle,
@@ -26,6 +27,7 @@ from benchmarks.parts import (
     serverless,
     spill,
     starting,
+    sustained,
     upgrade,
 )
 from benchmarks.rounds import Results
@@ -43,6 +45,10 @@ _PLAN: Final[Sequence[Entry]] = (
     _alone("recovery", recovery.measure, 700),
     (("pinned", "steady", "volume-growth", "ceilings"), pinned.measure, 2000),
     (("production", "hot-row", "uuid-keys", "batch", "small-disk"), production.measure, 3500),
+    _alone("contended", contended.measure, 1800),
+    _alone("sustained-memory", sustained.measure_memory, 2700),
+    _alone("sustained-large", sustained.measure_large, 2900),
+    _alone("sustained-huge", sustained.measure_huge, 3600),
     _alone("eight-readers", pinned.measure_eight_readers, 800),
     _alone("busy", starting.measure_busy, 300),
     _alone("tables", starting.measure_tables, 240),
@@ -67,6 +73,7 @@ _PLAN: Final[Sequence[Entry]] = (
     _alone("upgrade", upgrade.measure, 900),
     _alone("mysql-pinned", mysql.measure_pinned, 800),
     _alone("mysql-production", mysql.measure, 1200),
+    _alone("mysql-sustained", mysql.measure_sustained, 3600),
     _alone("mysql-failover", failover.measure_mysql, 120),
     _alone("mysql-resume", serverless.measure_mysql, 180),
 )

@@ -1,7 +1,8 @@
 """MySQL's commits: Borealis with two readers, and a source with two semi-synchronous replicas."""
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import partial
 from typing import Final
 
@@ -11,8 +12,9 @@ from benchmarks.mysql.cluster import MysqlCluster
 from benchmarks.mysql.server import Server, await_replay
 from benchmarks.mysql.stock import REPLICAS, ask_alike, replicating, without_durability
 from benchmarks.mysql.sysbench import CLIENTS, Sysbench
+from benchmarks.parts import sustained
 from benchmarks.pinning import pinned
-from benchmarks.production.setting import production
+from benchmarks.production.setting import Setting, production
 from benchmarks.production.zones import separating
 from benchmarks.rounds import Results, Turn
 from benchmarks.run import OWN_DISKS, Run
@@ -26,20 +28,34 @@ PINNED_BUFFERS: Final = {"innodb_buffer_pool_size": str(256 << 20)}  # holds tho
 
 def measure(run: Run) -> Results:
     """Deploy both sides in production's setting, and let them take turns."""
-    binaries = find_mysql(os.environ)
     bench = Sysbench.find(run.scratch, ROWS_OF_A_SCALE * run.size.scale)
+    with production(run) as setting, _deploy(run, setting, bench) as (cluster, peer), setting.limited():
+        take_turn = partial(setting.take_turn, load=partial(bench.measure, seconds=run.size.seconds))
+        found = _compare(run, f"mysql.production.c{CLIENTS}", cluster, peer, take_turn)
+    return {"mysql.version": find_mysql(os.environ).version, **found}
+
+
+def measure_sustained(run: Run) -> Results:
+    """Compare the rates with which the replicas of each side keep up, on 1.6 times the memory."""
+    bench = Sysbench.find(run.scratch, ROWS_OF_A_SCALE * sustained.choose_scale(run, 1.6))
+    load = partial(bench.measure, seconds=sustained.LONGER * run.size.seconds)
+    with production(run, iops=sustained.IOPS) as setting, _deploy(run, setting, bench) as (cluster, peer):
+        setting.bound_storage(cluster, sustained.STORAGE_MEMORY)
+        with setting.limited():
+            return _compare(run, "sustained.mysql", cluster, peer, partial(sustained.take_lasting_turn, setting, load))
+
+
+@contextmanager
+def _deploy(run: Run, setting: Setting, bench: Sysbench) -> Iterator[tuple[MysqlCluster, Side[Server]]]:
     with (
-        production(run) as setting,
         setting.cluster(MysqlCluster) as cluster,
-        replicating(run, binaries, ask_alike(cluster.database), setting.place_stock) as peer,
+        replicating(run, find_mysql(os.environ), ask_alike(cluster.database), setting.place_stock) as peer,
     ):
         _load(run, bench, cluster, peer)
         setting.place(cluster, REPLICAS)
         await_pages(cluster)
         setting.bound_servers(cluster, peer)
-        take_turn = partial(setting.take_turn, load=partial(bench.measure, seconds=run.size.seconds))
-        with setting.limited():
-            return {"mysql.version": binaries.version, **_compare(run, "production", cluster, peer, take_turn)}
+        yield cluster, peer
 
 
 def measure_pinned(run: Run) -> Results:
@@ -57,7 +73,7 @@ def measure_pinned(run: Run) -> Results:
             _load(run, bench, cluster, peer)
             have_readers(cluster, REPLICAS)
             await_pages(cluster)
-            return _compare(run, "pinned", cluster, peer, lambda side: side.take_turn(load))
+            return _compare(run, f"mysql.pinned.c{CLIENTS}", cluster, peer, lambda side: side.take_turn(load))
 
 
 def _load(run: Run, bench: Sysbench, cluster: MysqlCluster, peer: Side[Server]) -> None:
@@ -69,10 +85,10 @@ def _load(run: Run, bench: Sysbench, cluster: MysqlCluster, peer: Side[Server]) 
 
 
 def _compare(
-    run: Run, name: str, cluster: MysqlCluster, peer: Side[Server], take_turn: Callable[[Side[Server]], Turn]
+    run: Run, key: str, cluster: MysqlCluster, peer: Side[Server], take_turn: Callable[[Side[Server]], Turn]
 ) -> Results:
     ours = Side.of(cluster, await_replay)
     with pinned(ours, peer):
         for side in (ours, peer):
             take_turn(side)  # fills the caches
-        return run.compare(f"mysql.{name}.c{CLIENTS}", ours, peer, take_turn, bound=without_durability)
+        return run.compare(key, ours, peer, take_turn, bound=without_durability)

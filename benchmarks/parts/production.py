@@ -4,8 +4,9 @@ Borealis has two readers, and the peer two standbys. A turn begins when the repl
 """
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from functools import partial
 from itertools import count
 from threading import Event
@@ -32,7 +33,7 @@ SHOP_PAUSE_S: Final = 0.04
 _FILL: Final = "CREATE TABLE batch AS SELECT * FROM pgbench_accounts WHERE aid <= {}"
 _BATCH: Final = ("UPDATE batch SET abalance = abalance + 1", "CREATE INDEX ON batch (filler)")
 _SMALL: Final = b"INSERT INTO pgbench_history (tid, bid, aid, delta, mtime) VALUES (1, 1, 1, 1, now())"
-_HOT_ROW: Final = "UPDATE pgbench_branches SET bbalance = bbalance + 1 WHERE bid = 1"
+HOT_ROW: Final = "UPDATE pgbench_branches SET bbalance = bbalance + 1 WHERE bid = 1"
 _INSERT_UUIDS: Final = "INSERT INTO events SELECT gen_random_uuid(), now() FROM generate_series(1, {})"
 UUIDS_OF_A_SCALE: Final = 40_000  # rows before the first turn, whose index is about as large as the buffers
 UUIDS_OF_A_COMMIT: Final = 5
@@ -41,38 +42,45 @@ UUIDS_OF_A_COMMIT: Final = 5
 def measure(run: Run, course: Course) -> None:
     """Deploy both sides, and measure the parts that are wanted."""
     load = partial(accounts.load, run.bench, scale=run.size.scale)
-    with (
-        production(run) as setting,
-        setting.cluster(Cluster) as cluster,
-        stock.streaming(run, load, standbys=REPLICAS, place=setting.place_stock) as peer,
-    ):
-        run.say(f"loading scale {run.size.scale}")
-        load(cluster.database)
-        await_image(cluster)
-        setting.place(cluster, REPLICAS)
-        await_pages(cluster)
-        setting.bound_servers(cluster, peer)
-        sides = Side.of(cluster, stock.await_replay), peer
+    with production(run) as setting, deploy(run, setting, load) as sides:
         with pinned(*sides):
             course.attempt("production", partial(_measure_commits, run, setting, sides))
             course.attempt("hot-row", partial(_measure_hot_row, run, setting, sides))
             course.attempt("uuid-keys", partial(_measure_uuid_keys, run, setting, sides))
             course.attempt("batch", partial(_measure_batch, run, setting, sides))
-        course.attempt("small-disk", partial(_measure_small_disk, run, setting, cluster, peer.replicas[0]))
+        course.attempt("small-disk", partial(_measure_small_disk, run, setting, sides))
+
+
+@contextmanager
+def deploy(
+    run: Run, setting: Setting, load: Callable[[Database], None], peer_settings: Mapping[str, str] | None = None
+) -> Iterator[Sides]:
+    """Run both sides during the block, with the tables of `load` and with bounded memory."""
+    with (
+        setting.cluster(Cluster) as cluster,
+        stock.streaming(run, load, standbys=REPLICAS, place=setting.place_stock, settings=peer_settings) as peer,
+    ):
+        run.say("loading Borealis")
+        load(cluster.database)
+        await_image(cluster)
+        setting.place(cluster, REPLICAS)
+        await_pages(cluster)
+        setting.bound_servers(cluster, peer)
+        yield Side.of(cluster, stock.await_replay), peer
 
 
 def _measure_commits(run: Run, setting: Setting, sides: Sides) -> Results:
     found: dict[str, float] = {}
     for clients in CLIENTS:
         load = partial(run.bench.measure, clients=clients, seconds=run.size.seconds)
-        found |= _compare_rates(run, setting, f"production.c{clients}", sides, load)
+        found |= _compare_rates(setting, f"production.c{clients}", sides, load)
     return found
 
 
 def _measure_hot_row(run: Run, setting: Setting, sides: Sides) -> Results:
-    script = run.bench.write_script("hot-row", _HOT_ROW)
+    script = run.bench.write_script("hot-row", HOT_ROW)
     load = partial(run.bench.measure, clients=max(CLIENTS), seconds=run.size.seconds, script=script)
-    return _compare_rates(run, setting, "hot_row", sides, load)
+    return _compare_rates(setting, "hot_row", sides, load)
 
 
 def _measure_uuid_keys(run: Run, setting: Setting, sides: Sides) -> Results:
@@ -89,17 +97,13 @@ def _measure_uuid_keys(run: Run, setting: Setting, sides: Sides) -> Results:
         side.writer.ask("CREATE TABLE events (id uuid, time timestamptz)", fill)
         side.writer.ask("ALTER TABLE events ADD PRIMARY KEY (id)", "VACUUM ANALYZE events")
         side.catch_up()
-    return _compare_rates(run, setting, "uuid_keys", sides, load)
+    return _compare_rates(setting, "uuid_keys", sides, load)
 
 
 def _compare_rates(
-    run: Run, setting: Setting, key: str, sides: Sides, load: Callable[[Database], LoadResult]
+    setting: Setting, key: str, sides: Sides, load: Callable[[Database], LoadResult]
 ) -> dict[str, float]:
-    take_turn = partial(setting.take_turn, load=load)
-    with setting.limited():
-        for side in sides:
-            take_turn(side)  # fills the caches
-        return run.compare(key, *sides, take_turn, bound=stock.without_durability)
+    return setting.compare(key, sides, partial(setting.take_turn, load=load), stock.without_durability)
 
 
 def _measure_batch(run: Run, setting: Setting, sides: Sides) -> Results:
@@ -137,12 +141,14 @@ def _commit_until(database: Database, over: Event) -> list[float]:
     return taken
 
 
-def _measure_small_disk(run: Run, setting: Setting, cluster: Cluster, standby: Database) -> Results:
+def _measure_small_disk(run: Run, setting: Setting, sides: Sides) -> Results:
     def take_turn(replica: Database) -> Turn:
         busiest = setting.watch()
         tps = run.bench.measure(replica, clients=max(CLIENTS), seconds=run.size.seconds, script=SELECT).tps
         return {"": tps, "iops": busiest()}
 
+    cluster = sides[0].cluster
+    assert isinstance(cluster, Cluster)
     cluster.database.ask("DROP TABLE IF EXISTS batch, events")
     await_image(cluster)
     before = set(cluster.readers())
@@ -151,5 +157,5 @@ def _measure_small_disk(run: Run, setting: Setting, cluster: Cluster, standby: D
     (pod,) = set(cluster.readers()) - before
     setting.bound_memory(cluster.processes()[pod])
     with setting.limited():
-        found = run.compare("small_disk", cluster.instance(pod), standby, take_turn)
+        found = run.compare("small_disk", cluster.instance(pod), sides[1].replicas[0], take_turn)
         return {**found, **measure_page_reads(run, cluster, pod)}

@@ -25,7 +25,7 @@ def divide(budget: float, read: float, written: float) -> tuple[float, float]:
 
 
 @contextmanager
-def limiting(disks: Sequence[Disk]) -> Iterator[None]:
+def limiting(disks: Sequence[Disk], iops: int = IOPS) -> Iterator[None]:
     """Keep each disk within its budget during the block."""
     over = threading.Event()
 
@@ -39,7 +39,7 @@ def limiting(disks: Sequence[Disk]) -> Iterator[None]:
             for disk in disks:
                 rates = (now := disk.count()).rates_since(before[disk], seconds)
                 before[disk] = now
-                operations = divide(IOPS, rates.reads, rates.writes)
+                operations = divide(iops, rates.reads, rates.writes)
                 wanted = DiskWork(*operations, *divide(MB_S * MB, rates.read_bytes, rates.written_bytes))
                 if wanted != limits.get(disk):
                     limits[disk] = wanted

@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Callable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, Final, TypeVar
@@ -14,7 +15,7 @@ from benchmarks.production import budget, disks, memory
 from benchmarks.production.disks import IOPS, MB, MB_S, Disk
 from benchmarks.production.placement import hold_pods, place_until
 from benchmarks.production.zones import Zones, separating
-from benchmarks.rounds import Turn
+from benchmarks.rounds import Bound, Turn
 from benchmarks.run import Run
 from benchmarks.sides import D, LoadResult, Side
 
@@ -27,7 +28,8 @@ C = TypeVar("C", bound=MeasuredCluster[Any])
 class Setting:
     """The disks, memory groups and zones of one comparison. They end after all servers that were started in it."""
 
-    def __init__(self, run: Run, zones: Zones, stack: ExitStack) -> None:
+    def __init__(self, run: Run, zones: Zones, stack: ExitStack, iops: int = IOPS) -> None:
+        self._iops = iops
         self.disks: dict[str, Disk] = {}  # by the name of the server
         self._run = run
         self._zones = zones
@@ -60,12 +62,17 @@ class Setting:
         pods = cluster.processes()
         self.bound_memory(*peer.pids, *(pods[pod] for pod in cluster.pods("instance")), cluster.materializer()[1])
 
-    def bound_memory(self, *servers: int) -> None:
+    def bound_storage(self, cluster: MeasuredCluster[Any], size: int) -> None:
+        """Bound the memory of each storage node."""
+        pods = cluster.processes()
+        self.bound_memory(*(pods[pod] for pod in cluster.pods("storage")), size=size)
+
+    def bound_memory(self, *servers: int, size: int = MEMORY) -> None:
         """Bound the memory of each database server, given by its main process."""
         for server in servers:
             group = self._stack.enter_context(memory.make_group())
             group.adopt(server)
-            group.limit(MEMORY)
+            group.limit(size)
 
     @contextmanager
     def limited(self) -> Iterator[None]:
@@ -74,8 +81,22 @@ class Setting:
         for disk in mounted:
             disk.evict()  # a page that another group has cached would not count for its server
             disk.bound_dirty_pages(DIRTY)
-        with budget.limiting(mounted):
+        with budget.limiting(mounted, self._iops):
             yield
+
+    def compare(
+        self, key: str, sides: tuple[Side[D], Side[D]], take_turn: Callable[[Side[D]], Turn], bound: Bound[Side[D]]
+    ) -> dict[str, float]:
+        """Compare both sides with limited disks, after one turn each that fills their caches."""
+        with self.limited():
+            for side in sides:
+                take_turn(side)
+            return self._run.compare(key, *sides, take_turn, bound=bound)
+
+    def sync_disks(self) -> None:
+        """Wait until all disks have their dirty pages."""
+        with ThreadPoolExecutor(len(self.disks)) as threads:
+            list(threads.map(Disk.sync, (disk for disk in self.disks.values() if disk.path.is_mount())))
 
     def take_turn(self, side: Side[D], load: Callable[[D], LoadResult]) -> Turn:
         """Return the figures of `Side.take_turn`, and the operations a second of the busiest disk."""
@@ -97,7 +118,7 @@ class Setting:
                 rates = disk.count().rates_since(before[name], seconds)
                 operations = rates.reads + rates.writes
                 megabytes = (rates.read_bytes + rates.written_bytes) / MB
-                if max(operations / IOPS, megabytes / MB_S) > TOLERANCE:
+                if max(operations / self._iops, megabytes / MB_S) > TOLERANCE:
                     raise BenchmarkFailed(
                         f"the disk of {name} did {operations:.0f} operations and {megabytes:.0f} MB a second, which "
                         f"exceeds its budget. Run this in the root group of {disks.BLKIO}, outside any container"
@@ -113,7 +134,7 @@ class Setting:
 
 
 @contextmanager
-def production(run: Run) -> Iterator[Setting]:
+def production(run: Run, *, iops: int = IOPS) -> Iterator[Setting]:
     """Provide the setting during the block. Raise BenchmarkFailed if this machine cannot."""
     lack = disks.find_lack()
     if not lack and not memory.find_own_group():
@@ -121,4 +142,4 @@ def production(run: Run) -> Iterator[Setting]:
     if lack:
         raise BenchmarkFailed(f"production's setting needs {lack}")
     with separating(run.scratch) as zones, ExitStack() as stack:
-        yield Setting(run, zones, stack)
+        yield Setting(run, zones, stack, iops)
