@@ -14,7 +14,7 @@ from typing import Final
 
 from borealis_engine.contract.names import SMALLEST_DISK
 from borealis_engine.contract.status import CacheStatus, Role
-from borealis_engine.instance.images.cache.space_limits import SpaceLimits
+from borealis_engine.instance.cache.space_limits import SpaceLimits
 from borealis_engine.service.host.disk_space import DiskSpace
 from borealis_local.local_cluster import LocalCluster
 from borealis_local.node.disks import choose_file_system, explain_unenforced

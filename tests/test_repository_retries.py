@@ -12,7 +12,7 @@ PACKAGES = (ROOT / "engine" / "borealis_engine", ROOT / "operator" / "borealis_o
 STEADY = {
     "borealis_engine.instance.agent.serverless.listener._accept": "it accepts connections, and opens none",
     "borealis_engine.volume.client.log.record_stream.pieces": "the pause between two members; the rounds back off",
-    "borealis_engine.instance.images.lazy.server_socket._accept": "it accepts connections, and opens none",
+    "borealis_engine.instance.cache.fetching.server_socket._accept": "it accepts connections, and opens none",
     "borealis_engine.engines.postgres.server._await_session": "it reads local state; its connections back off",
     "borealis_engine.storage.server.fault_isolation.retry_without_memory": "it waits for memory, as commits do",
 }

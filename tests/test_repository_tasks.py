@@ -19,7 +19,7 @@ TAKEN = {
     "service/host/node_disk.py": (1, "the thread logs its error, and a later call starts another"),
     "volume/client/creation.py": (1, "make awaits it"),
     "instance/images/piece_reader.py": (1, "the caller awaits all"),
-    "instance/images/lazy/native_pages.py": (1, "the thread reports its end"),
+    "instance/cache/fetching/native_pages.py": (1, "the thread reports its end"),
     "instance/agent/imaging/imaging.py": (3, "make_if_due takes the result of each publication; _in_thread awaits it"),
     "instance/agent/serverless/auto_pause.py": (2, "serve takes the result; the other only waits for an event"),
     "instance/agent/supervisor.py": (2, "an error ends the incarnation; the other only waits for an event"),

@@ -12,13 +12,13 @@ from pathlib import Path
 from typing import Final
 
 from borealis_engine.contract.volume import Epoch, Lsn
-from borealis_engine.instance.images.capture import Capture
-from borealis_engine.instance.images.data_directory import DataDirectory
+from borealis_engine.instance.directory.capture import Capture
+from borealis_engine.instance.directory.data_directory import DataDirectory
+from borealis_engine.instance.directory.write_notes import WriteNotes
 from borealis_engine.instance.images.image_reader import read_tree
 from borealis_engine.instance.images.spool import Spool
 from borealis_engine.instance.images.starting_image import LaterImage
 from borealis_engine.instance.images.testing import TOY, MemoryImages
-from borealis_engine.instance.images.write_notes import WriteNotes
 from borealis_engine.volume.proto.manifest import ImagePoint, parse_manifest, render_manifest
 
 from benchmarks.processes import BenchmarkFailed

@@ -30,7 +30,7 @@ CONSTANTS = {
     "instance.agent.imaging.imaging.FULL_S": 2.0,
     "instance.agent.provision.IDLE_S": 1.0,
     "volume.client.publication.PATIENCE_S": 2.0,
-    "instance.images.cache.cache_keeper.REFUSED_S": 1.0,
+    "instance.cache.cache_keeper.REFUSED_S": 1.0,
     "engines.postgres.log.checkpoint_keeper.LOOK_S": 1.0,
 }
 NOISE = {  # a kilobyte that cannot be compressed

@@ -35,7 +35,7 @@ CONSTANTS = {
     **HURRIED,
     "instance.agent.free_space.MEMORY_S": 2.0,
     "instance.agent.only_copy.USUAL_S": 2.0,
-    "instance.images.cache.cache_keeper.REFUSED_S": 1.0,
+    "instance.cache.cache_keeper.REFUSED_S": 1.0,
     "storage.server.spill.keeper.ABANDONED_S": 3.0,
     "storage.server.spill.keeper.ORPHANED_S": 4.0,
     "storage.server.spill.log_rate.MEMORY_S": 2.0,

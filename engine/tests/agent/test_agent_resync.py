@@ -27,7 +27,7 @@ pytestmark = [pytest.mark.postgres, pytest.mark.usefixtures("hurried"), pytest.m
 REST_S = 3.0
 RESTS = dict.fromkeys(("instance.agent.travel.resync.REST_S", "instance.agent.travel.resync.LONGEST_REST_S"), REST_S)
 COLD = {
-    "instance.images.lazy.hot_pages.FIRST_S": 3600.0
+    "instance.cache.fetching.hot_pages.FIRST_S": 3600.0
 }  # all of this database would be hot, and no instance stay sparse
 RESTING = {ENV_CONSTANTS: json.dumps(HURRIED | RESTS | COLD | SHARDED)}
 

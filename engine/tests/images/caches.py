@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 from borealis_engine.contract.volume import Epoch, Lsn
-from borealis_engine.instance.images.cache.page_cache import PageCache
-from borealis_engine.instance.images.capture import Capture
-from borealis_engine.instance.images.data_directory import DataDirectory
-from borealis_engine.instance.images.lazy.missing_pages import is_available
+from borealis_engine.instance.cache.fetching.missing_pages import is_available
+from borealis_engine.instance.cache.page_cache import PageCache
+from borealis_engine.instance.directory.capture import Capture
+from borealis_engine.instance.directory.data_directory import DataDirectory
 from borealis_engine.instance.images.starting_image import LaterImage
 from borealis_engine.instance.images.testing import TOY, MemoryImages, MemorySpill, extract_files
 from borealis_engine.instance.preload import LIBRARY
@@ -146,7 +146,7 @@ async def lay_out(folder, *, seed=1, keys=None, on=None, working_space=0, defers
     store = MemorySpill()
     with pytest.MonkeyPatch.context() as patch:
         if defers:
-            patch.setattr("borealis_engine.instance.images.data_directory.MANY_FILES", 0)
+            patch.setattr("borealis_engine.instance.directory.data_directory.MANY_FILES", 0)
         directory = await DataDirectory.extract(
             image, lazy, TOY, sockets=folder, working_space=working_space, store=store
         )

@@ -7,7 +7,7 @@ import threading
 from contextlib import contextmanager
 
 import pytest
-from borealis_engine.instance.images.lazy.missing_pages import MissingPages
+from borealis_engine.instance.cache.fetching.missing_pages import MissingPages
 from borealis_engine.instance.images.testing import TOY
 
 from .caches import needs_library

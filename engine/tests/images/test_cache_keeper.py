@@ -4,8 +4,8 @@ import asyncio
 import math
 
 import pytest
-from borealis_engine.instance.images.cache import cache_keeper
-from borealis_engine.instance.images.cache.space_limits import SpaceLimits
+from borealis_engine.instance.cache import cache_keeper
+from borealis_engine.instance.cache.space_limits import SpaceLimits
 from borealis_engine.service.host.disk_space import DiskSpace
 from borealis_engine.testing.waiting import eventually
 from borealis_engine.volume.client.errors import BlobUnavailable, SpillRefused

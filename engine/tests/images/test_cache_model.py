@@ -10,11 +10,11 @@ from collections import Counter
 from pathlib import Path
 
 import pytest
-from borealis_engine.instance.images.cache import spilled_pages
-from borealis_engine.instance.images.capture import Capture
-from borealis_engine.instance.images.comparison import compare
+from borealis_engine.instance.cache import spilled_pages
+from borealis_engine.instance.directory.capture import Capture
+from borealis_engine.instance.directory.comparison import compare
+from borealis_engine.instance.directory.write_notes import WriteNotes
 from borealis_engine.instance.images.testing import TOY
-from borealis_engine.instance.images.write_notes import WriteNotes
 from borealis_engine.testing.waiting import eventually
 from borealis_engine.volume.client.errors import BlobUnavailable, SpillRefused
 from borealis_engine.volume.encryption.ring import KeyRing

@@ -14,17 +14,17 @@ from typing import Any
 
 import pytest
 from borealis_engine.contract.volume import Epoch, Lsn
-from borealis_engine.instance.images.capture import Capture, Captured
-from borealis_engine.instance.images.changes import ALL, find_changes, settle
-from borealis_engine.instance.images.comparison import compare
-from borealis_engine.instance.images.file_listing import find_files
+from borealis_engine.instance.directory.capture import Capture, Captured
+from borealis_engine.instance.directory.changes import ALL, find_changes, settle
+from borealis_engine.instance.directory.comparison import compare
+from borealis_engine.instance.directory.file_listing import find_files
+from borealis_engine.instance.directory.tree_writer import TreeWriter
+from borealis_engine.instance.directory.write_notes import SLOTS, VARIABLE, WriteNotes
 from borealis_engine.instance.images.image_reader import read_tree
 from borealis_engine.instance.images.layering import MAX_LAYERS
 from borealis_engine.instance.images.testing import TOY, extract_files
 from borealis_engine.instance.images.tree.blob_usage import MANY_SMALL
 from borealis_engine.instance.images.tree.file_tree import FileTree
-from borealis_engine.instance.images.tree_writer import TreeWriter
-from borealis_engine.instance.images.write_notes import SLOTS, VARIABLE, WriteNotes
 from borealis_engine.instance.preload import LIBRARY
 from borealis_engine.service.host.disk_space import DiskSpace
 from borealis_engine.service.host.errors import AttachFailed, CaptureFailed
@@ -195,7 +195,7 @@ class Changes:
 def test_every_image_is_equal_to_the_directory(library, data, tmp_path, monkeypatch, seed):
     """Some images fail, some are not published at once, and some makers begin anew from a copy."""
     if seed % 3:  # unchanged files are then not examined
-        monkeypatch.setattr("borealis_engine.instance.images.directory_baseline.MANY_FILES", 0)
+        monkeypatch.setattr("borealis_engine.instance.directory.directory_baseline.MANY_FILES", 0)
     storage = Storage()
     draw = random.Random(seed)
     changes = Changes(library, data / "tables/5", seed)
@@ -302,7 +302,7 @@ def test_what_was_not_published_comes_again(data: Path, tmp_path: Path) -> None:
 def test_a_file_that_changes_meanwhile_fails_the_image_and_the_next_one_has_it(
     library: NotingLibrary, data: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, change: str, many: int
 ) -> None:
-    monkeypatch.setattr("borealis_engine.instance.images.directory_baseline.MANY_FILES", many)
+    monkeypatch.setattr("borealis_engine.instance.directory.directory_baseline.MANY_FILES", many)
     capture = Capture(data, tmp_path / "spool", TOY, notes=library.notes)
     storage = Storage()
     storage.publish(captured := capture.capture(POINT, largest_blob=8 * MIB))
@@ -438,14 +438,14 @@ def test_a_frozen_directory_is_listed_once_and_named_files_may_still_change(data
     for text in ("17\n", "a longer text\n"):
         (data / "PG_VERSION").write_text(text)
         with monkeypatch.context() as patch:
-            patch.setattr("borealis_engine.instance.images.directory_baseline.find_files", None)
+            patch.setattr("borealis_engine.instance.directory.directory_baseline.find_files", None)
             capture.copy_whole("PG_VERSION")
             captured = capture.capture(POINT, largest_blob=8 * MIB)
         assert storage.compare(storage.publish(captured), data) == ()
 
 
 def test_among_many_files_only_the_changed_ones_are_examined(library, data, tmp_path, monkeypatch):
-    monkeypatch.setattr("borealis_engine.instance.images.directory_baseline.MANY_FILES", 50)
+    monkeypatch.setattr("borealis_engine.instance.directory.directory_baseline.MANY_FILES", 50)
     capture = Capture(data, tmp_path / "spool", TOY, notes=library.notes)
     storage = Storage()
     library.truncate(data / "tables/5/2", 0)

@@ -8,11 +8,11 @@ import random
 from unittest.mock import patch
 
 import pytest
-from borealis_engine.instance.images.capture import Capture
-from borealis_engine.instance.images.comparison import compare
-from borealis_engine.instance.images.directory_baseline import DirectoryBaseline
+from borealis_engine.instance.directory.capture import Capture
+from borealis_engine.instance.directory.comparison import compare
+from borealis_engine.instance.directory.directory_baseline import DirectoryBaseline
+from borealis_engine.instance.directory.write_notes import WriteNotes
 from borealis_engine.instance.images.testing import TOY, MemoryImages
-from borealis_engine.instance.images.write_notes import WriteNotes
 from borealis_engine.service.host.errors import CaptureFailed
 from borealis_engine.volume.client.blob_names import read_names
 from borealis_engine.volume.encryption.ring import KeyRing
@@ -23,10 +23,10 @@ from .caches import POINT, lay_out, needs_library, publish
 
 pytestmark = [needs_library, pytest.mark.long]
 LIMITS = {
-    "manifest_writer.MOST_INLINE": 3,
-    "directory_baseline.MANY_FILES": 0,
-    "tree.node_store.CACHE_BYTES": 3000,
-    "tree.blob_usage.MANY_SMALL": 2,
+    "images.manifest_writer.MOST_INLINE": 3,
+    "directory.directory_baseline.MANY_FILES": 0,
+    "images.tree.node_store.CACHE_BYTES": 3000,
+    "images.tree.blob_usage.MANY_SMALL": 2,
 }
 
 
@@ -49,7 +49,7 @@ async def select_blobs(images, image):
 @pytest.mark.parametrize("seed", range(20 if FULL else 2))
 async def test_each_published_image_equals_the_directory_with_only_its_own_blobs(tmp_path, monkeypatch, seed):
     for name, value in LIMITS.items():
-        monkeypatch.setattr(f"borealis_engine.instance.images.{name}", value)
+        monkeypatch.setattr(f"borealis_engine.instance.{name}", value)
     chance = random.Random(seed)
     keys = KeyRing.generate()
     cached = await lay_out(tmp_path, defers=True, keys=keys)

@@ -5,11 +5,11 @@ import os
 from unittest.mock import Mock
 
 import pytest
-from borealis_engine.instance.images.capture import Capture
-from borealis_engine.instance.images.changed_files import ChangedFiles
+from borealis_engine.instance.directory.capture import Capture
+from borealis_engine.instance.directory.changed_files import ChangedFiles
+from borealis_engine.instance.directory.write_notes import WriteNotes
 from borealis_engine.instance.images.testing import TOY, MemorySpill
 from borealis_engine.instance.images.tree import node_store
-from borealis_engine.instance.images.write_notes import WriteNotes
 from borealis_engine.testing.waiting import eventually
 from borealis_engine.volume.proto import pages
 

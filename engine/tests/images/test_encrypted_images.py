@@ -12,17 +12,17 @@ from unittest.mock import AsyncMock
 import pytest
 import zstandard
 from borealis_engine.contract.volume import Epoch, Lsn
+from borealis_engine.instance.cache.fetching.missing_pages import is_available
+from borealis_engine.instance.cache.fetching.page_reader import PageReader, list_live, locate_pages
+from borealis_engine.instance.directory.capture import Capture
+from borealis_engine.instance.directory.comparison import compare
+from borealis_engine.instance.directory.data_directory import LARGE, DataDirectory
+from borealis_engine.instance.directory.directory_baseline import DirectoryBaseline
 from borealis_engine.instance.images import blob_cipher
 from borealis_engine.instance.images.blob_cipher import BlobEncryptor, ImageUndecryptable
-from borealis_engine.instance.images.capture import Capture
-from borealis_engine.instance.images.comparison import compare
-from borealis_engine.instance.images.data_directory import LARGE, DataDirectory
-from borealis_engine.instance.images.directory_baseline import DirectoryBaseline
 from borealis_engine.instance.images.image_diff import Change, compare_images
 from borealis_engine.instance.images.image_reader import read_tree
 from borealis_engine.instance.images.initial_image import decrypt_image
-from borealis_engine.instance.images.lazy.missing_pages import is_available
-from borealis_engine.instance.images.lazy.page_reader import PageReader, list_live, locate_pages
 from borealis_engine.instance.images.starting_image import LaterImage
 from borealis_engine.instance.images.testing import TOY, MemoryImages
 from borealis_engine.service.host.errors import AttachFailed, CaptureFailed

@@ -10,16 +10,16 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 from borealis_engine.contract.volume import Epoch, Lsn
-from borealis_engine.instance.images.capture import Capture
-from borealis_engine.instance.images.comparison import compare
-from borealis_engine.instance.images.data_directory import LARGE, DataDirectory
-from borealis_engine.instance.images.file_listing import MANY_FILES
+from borealis_engine.instance.cache.fetching.missing_pages import FOLDER, is_available
+from borealis_engine.instance.directory.capture import Capture
+from borealis_engine.instance.directory.comparison import compare
+from borealis_engine.instance.directory.data_directory import LARGE, DataDirectory
+from borealis_engine.instance.directory.file_listing import MANY_FILES
+from borealis_engine.instance.directory.write_notes import WriteNotes
 from borealis_engine.instance.images.image_diff import Change, compare_images
 from borealis_engine.instance.images.image_reader import read_tree
-from borealis_engine.instance.images.lazy.missing_pages import FOLDER, is_available
 from borealis_engine.instance.images.starting_image import InitialImage, LaterImage, StartingImage
 from borealis_engine.instance.images.testing import TOY, MemoryImages, ToyFiles
-from borealis_engine.instance.images.write_notes import WriteNotes
 from borealis_engine.service.host.errors import DirectoryDamaged
 from borealis_engine.volume.proto.image import ImageDescription, assemble_image
 from borealis_engine.volume.proto.manifest import ImagePoint, parse_manifest
@@ -158,5 +158,5 @@ async def test_files_that_grow_with_age_come_later_once_they_are_large(data, tmp
     (data / "commits.status").write_bytes(bytes(3 * PAGE))
     image = await publish(Capture(data, tmp_path / "spool", TOY), MemoryImages(), lazily=True)
     assert "commits.status" not in (await extract(image, tmp_path / "young")).faults.sources.image.files
-    monkeypatch.setattr(f"borealis_engine.instance.images.data_directory.{limit}", 2 * PAGE)
+    monkeypatch.setattr(f"borealis_engine.instance.directory.data_directory.{limit}", 2 * PAGE)
     assert "commits.status" in (await extract(image, tmp_path / "old")).faults.sources.image.files

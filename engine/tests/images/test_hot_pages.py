@@ -3,8 +3,8 @@
 import asyncio
 
 import pytest
-from borealis_engine.instance.images.lazy import hot_pages
-from borealis_engine.instance.images.lazy.hot_pages import parse_hot_pages, renew_hot_pages
+from borealis_engine.instance.cache.fetching import hot_pages
+from borealis_engine.instance.cache.fetching.hot_pages import parse_hot_pages, renew_hot_pages
 
 
 def test_a_list_names_groups_of_eight_pages_and_what_is_malformed_is_left_out() -> None:

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 from borealis_engine.contract.volume import Epoch, Lsn
-from borealis_engine.instance.images.capture import Capture
+from borealis_engine.instance.directory.capture import Capture
 from borealis_engine.instance.images.image_diff import Change, compare_images
 from borealis_engine.instance.images.image_reader import read_tree
 from borealis_engine.instance.images.testing import TOY, MemoryImages

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 from borealis_engine.contract.volume import Epoch, Lsn
-from borealis_engine.instance.images.data_directory import DataDirectory
+from borealis_engine.instance.directory.data_directory import DataDirectory
 from borealis_engine.instance.images.initial_image import decrypt_image, encrypt_image
 from borealis_engine.instance.images.starting_image import InitialImage
 from borealis_engine.instance.images.testing import TOY

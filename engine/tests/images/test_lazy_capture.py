@@ -5,11 +5,11 @@ import os
 import struct
 
 import pytest
-from borealis_engine.instance.images.capture import Capture
-from borealis_engine.instance.images.changed_files import ChangedFiles
-from borealis_engine.instance.images.comparison import compare
+from borealis_engine.instance.directory.capture import Capture
+from borealis_engine.instance.directory.changed_files import ChangedFiles
+from borealis_engine.instance.directory.comparison import compare
+from borealis_engine.instance.directory.write_notes import WriteNotes
 from borealis_engine.instance.images.testing import TOY, MemorySpill
-from borealis_engine.instance.images.write_notes import WriteNotes
 from borealis_engine.service.host.errors import CaptureFailed
 
 from .caches import FIRST, POINT, lay_out, needs_library, publish

@@ -2,7 +2,7 @@
 
 import os
 
-from borealis_engine.instance.images.capture import Capture
+from borealis_engine.instance.directory.capture import Capture
 from borealis_engine.instance.images.testing import MemoryImages
 from borealis_engine.volume.proto.pages import PAGE
 

@@ -6,8 +6,8 @@ from dataclasses import replace
 from unittest import mock
 
 import pytest
+from borealis_engine.instance.directory.capture import Capture
 from borealis_engine.instance.images.blob_cipher import BlobDecryptor, ImageUndecryptable
-from borealis_engine.instance.images.capture import Capture
 from borealis_engine.instance.images.image_reader import read_tree
 from borealis_engine.instance.images.manifest_writer import ManifestWriter
 from borealis_engine.instance.images.spool import Spool

@@ -8,8 +8,8 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 from borealis_engine.instance.agent.travel import restoration
-from borealis_engine.instance.images.lazy import page_faults
-from borealis_engine.instance.images.lazy.page_admission import ONE_IN
+from borealis_engine.instance.cache.fetching import page_faults
+from borealis_engine.instance.cache.fetching.page_admission import ONE_IN
 from borealis_engine.testing.waiting import eventually
 from borealis_engine.volume.client.errors import BlobUnavailable
 from borealis_engine.volume.proto.manifest import Piece

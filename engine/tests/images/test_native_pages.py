@@ -15,15 +15,15 @@ from pathlib import Path
 import pytest
 from borealis_engine.contract.names import ROLE_INSTANCE
 from borealis_engine.contract.volume import Lsn
-from borealis_engine.instance.images.capture import Capture
-from borealis_engine.instance.images.comparison import compare
-from borealis_engine.instance.images.data_directory import DataDirectory
-from borealis_engine.instance.images.lazy import native_pages, page_index, page_workers
-from borealis_engine.instance.images.lazy.missing_pages import ALL
-from borealis_engine.instance.images.lazy.page_reader import PageReader
+from borealis_engine.instance.cache.fetching import native_pages, page_index, page_workers
+from borealis_engine.instance.cache.fetching.missing_pages import ALL
+from borealis_engine.instance.cache.fetching.page_reader import PageReader
+from borealis_engine.instance.directory.capture import Capture
+from borealis_engine.instance.directory.comparison import compare
+from borealis_engine.instance.directory.data_directory import DataDirectory
+from borealis_engine.instance.directory.write_notes import WriteNotes
 from borealis_engine.instance.images.starting_image import LaterImage
 from borealis_engine.instance.images.testing import TOY, MemorySpill
-from borealis_engine.instance.images.write_notes import WriteNotes
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.waiting import eventually
 from borealis_engine.volume import fastpath

@@ -5,9 +5,9 @@ import errno
 import os
 
 import pytest
-from borealis_engine.instance.images.lazy import page_faults
-from borealis_engine.instance.images.lazy.missing_pages import ALL, FOLDER, MissingPages
-from borealis_engine.instance.images.lazy.tracked_files import TrackedFiles
+from borealis_engine.instance.cache.fetching import page_faults
+from borealis_engine.instance.cache.fetching.missing_pages import ALL, FOLDER, MissingPages
+from borealis_engine.instance.cache.fetching.tracked_files import TrackedFiles
 from borealis_engine.instance.images.testing import TOY
 from borealis_engine.testing.waiting import eventually
 from borealis_engine.volume.proto.pages import EXTENT, EXTENT_PAGES, PAGE

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from borealis_engine.instance.images.lazy.prefetcher import BATCH, BATCHES, HINTS, Prefetcher
+from borealis_engine.instance.cache.fetching.prefetcher import BATCH, BATCHES, HINTS, Prefetcher
 from borealis_engine.testing.waiting import eventually
 from borealis_engine.volume.transport.tasks import stop_tasks
 

@@ -3,7 +3,7 @@
 import random
 
 import pytest
-from borealis_engine.instance.images.lazy.read_ahead import ReadAhead
+from borealis_engine.instance.cache.fetching.read_ahead import ReadAhead
 from borealis_engine.volume.proto.pages import CHUNK_PAGES, EXTENT_PAGES
 
 

@@ -3,8 +3,8 @@
 import asyncio
 
 import pytest
-from borealis_engine.instance.images.cache.page_cache import MOST_RECALLED
-from borealis_engine.instance.images.capture import Capture
+from borealis_engine.instance.cache.page_cache import MOST_RECALLED
+from borealis_engine.instance.directory.capture import Capture
 from borealis_engine.instance.images.testing import TOY
 from borealis_engine.volume.client.errors import BlobUnavailable
 from borealis_engine.volume.proto.pages import PAGE

@@ -5,9 +5,9 @@ import os
 from unittest.mock import AsyncMock
 
 import pytest
-from borealis_engine.instance.images.cache import spilled_pages
-from borealis_engine.instance.images.cache.eviction import Eviction
-from borealis_engine.instance.images.lazy.page_admission import PageAdmission
+from borealis_engine.instance.cache import spilled_pages
+from borealis_engine.instance.cache.eviction import Eviction
+from borealis_engine.instance.cache.fetching.page_admission import PageAdmission
 from borealis_engine.instance.images.testing import ToyFiles
 from borealis_engine.testing.waiting import eventually
 from borealis_engine.volume.client.errors import BlobUnavailable

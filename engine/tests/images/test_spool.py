@@ -6,9 +6,9 @@ from concurrent.futures import Future
 from pathlib import Path
 
 import pytest
+from borealis_engine.instance.directory.capture import Capture
+from borealis_engine.instance.directory.comparison import compare
 from borealis_engine.instance.images import spool
-from borealis_engine.instance.images.capture import Capture
-from borealis_engine.instance.images.comparison import compare
 from borealis_engine.instance.images.testing import TOY, MemoryImages
 from borealis_engine.service.host.disk_space import DiskSpace
 from borealis_engine.service.host.errors import CaptureFailed

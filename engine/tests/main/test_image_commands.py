@@ -13,7 +13,7 @@ from borealis_engine.contract import names
 from borealis_engine.contract.volume import Epoch, Lsn, Member, Pin
 from borealis_engine.engines.postgres.image_files import FILES
 from borealis_engine.engines.postgres.page_checksums import sum_page
-from borealis_engine.instance.images.capture import Capture
+from borealis_engine.instance.directory.capture import Capture
 from borealis_engine.main.image_commands import add_commands
 from borealis_engine.main.image_library import NO_IMAGE, ImageLibrary, ImagesUnavailable
 from borealis_engine.storage.disk.blobs import file_of, stored_blobs

@@ -9,7 +9,7 @@ from borealis_engine.engines.postgres.binaries import Binaries
 from borealis_engine.engines.postgres.engine import PostgresEngine
 from borealis_engine.engines.postgres.testing import MemoryVolume
 from borealis_engine.instance.agent.replica import Replica
-from borealis_engine.instance.images.cache.spill_store import NoSpill, OpenSpill
+from borealis_engine.instance.cache.spill_store import NoSpill, OpenSpill
 from borealis_engine.instance.images.starting_image import InitialImage, LaterImage
 from borealis_engine.instance.sql_engine.log_sink import LogSink
 from borealis_engine.instance.sql_engine.setup import MIB, InstanceSetup, LocalSettings, ServerConfiguration

@@ -14,7 +14,7 @@ from borealis_engine.engines.postgres.settings import render_identities
 from borealis_engine.engines.postgres.testing import MemoryVolume
 from borealis_engine.engines.postgres.testing.writer import make_writer
 from borealis_engine.instance.agent.replica import Replica
-from borealis_engine.instance.images.lazy.missing_pages import is_available
+from borealis_engine.instance.cache.fetching.missing_pages import is_available
 from borealis_engine.instance.images.starting_image import InitialImage
 from borealis_engine.instance.sql_engine.setup import MIB, InstanceSetup, LocalSettings
 from borealis_engine.service.host.account import choose_account

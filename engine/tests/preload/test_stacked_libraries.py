@@ -10,7 +10,7 @@ import pytest
 from borealis_engine.engines.mysql import preload as mysql
 from borealis_engine.engines.postgres import preload as postgres
 from borealis_engine.instance import preload
-from borealis_engine.instance.images.lazy import missing_pages
+from borealis_engine.instance.cache.fetching import missing_pages
 from borealis_engine.service.host import shared_lease
 
 pytestmark = pytest.mark.parametrize("library", [postgres.LIBRARY, mysql.LIBRARY], ids=["postgres", "mysql"])

@@ -13,12 +13,12 @@ from pathlib import Path
 
 import pytest
 from borealis_engine.engines.postgres.binaries import Binaries
-from borealis_engine.instance.images.lazy.map_layout import ANSWER, EXPECT, QUESTION
-from borealis_engine.instance.images.lazy.missing_pages import ALL, MissingPages, is_available
-from borealis_engine.instance.images.lazy.tracked_files import TrackedFiles
-from borealis_engine.instance.images.lazy.wrapped_calls import find_unwrapped_on_paths, read_symbols, require_wrapped
+from borealis_engine.instance.cache.fetching.map_layout import ANSWER, EXPECT, QUESTION
+from borealis_engine.instance.cache.fetching.missing_pages import ALL, MissingPages, is_available
+from borealis_engine.instance.cache.fetching.tracked_files import TrackedFiles
+from borealis_engine.instance.cache.fetching.wrapped_calls import find_unwrapped_on_paths, read_symbols, require_wrapped
+from borealis_engine.instance.directory.write_notes import WriteNotes
 from borealis_engine.instance.images.testing import TOY
-from borealis_engine.instance.images.write_notes import WriteNotes
 from borealis_engine.instance.preload import LIBRARY
 from borealis_engine.service.host.errors import AttachFailed
 from borealis_engine.volume.proto.pages import PAGE

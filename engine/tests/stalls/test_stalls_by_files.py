@@ -5,10 +5,10 @@ import os
 
 import pytest
 from borealis_engine.contract.volume import Epoch, Lsn
-from borealis_engine.instance.images.capture import Capture
-from borealis_engine.instance.images.changed_files import ChangedFiles
-from borealis_engine.instance.images.comparison import compare
-from borealis_engine.instance.images.data_directory import DataDirectory
+from borealis_engine.instance.directory.capture import Capture
+from borealis_engine.instance.directory.changed_files import ChangedFiles
+from borealis_engine.instance.directory.comparison import compare
+from borealis_engine.instance.directory.data_directory import DataDirectory
 from borealis_engine.instance.images.starting_image import LaterImage
 from borealis_engine.instance.images.testing import TOY, MemoryImages
 from borealis_engine.testing.stalls import without_stall

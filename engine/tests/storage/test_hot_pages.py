@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from borealis_engine.contract.names import ROLE_INSTANCE, ROLE_STORAGE
-from borealis_engine.instance.images.lazy.hot_pages import MOST_EXTENTS
+from borealis_engine.instance.cache.fetching.hot_pages import MOST_EXTENTS
 from borealis_engine.storage.disk.member import HOT_PAGES, HOT_PAGES_LIMIT
 from borealis_engine.storage.disk.testing import FakeDisk
 from borealis_engine.testing import make_certificates

@@ -27,7 +27,8 @@ def test_a_table_larger_than_the_cache(tour, shop):
     if tour.is_mysql:
         padding = ", ".join(f"c{number} char(255) not null default ''" for number in range(26))
         shop.ask(f"create table wide (id int primary key, s text, {padding}) charset latin1")
-        shop.ask(f"insert into wide (id, s) select i, repeat(md5(i), 14) from {MysqlDialect().series(1, rows)}")
+        numbers = MysqlDialect().series(1, rows)
+        shop.ask(f"insert into wide (id, s) select i, repeat(md5(concat(i)), 14) from {numbers}")
     else:
         shop.ask("create table wide (id int primary key, s text) with (fillfactor = 10)")
         shop.ask(f"insert into wide select i, repeat(md5(i::text), 14) from generate_series(1, {rows}) i")

@@ -48,7 +48,7 @@ from borealis_engine.engines.mysql.sql.session import Sessions
 from borealis_engine.engines.mysql.sql.tls import reload_certificate
 from borealis_engine.engines.mysql.sql.variables import Variables
 from borealis_engine.engines.mysql.statistics.source import MysqlStatistics
-from borealis_engine.instance.images.cache.eviction import FindEvictable
+from borealis_engine.instance.cache.eviction import FindEvictable
 from borealis_engine.instance.images.starting_image import StartingImage
 from borealis_engine.instance.images.still_point import StillPoint
 from borealis_engine.instance.sql_engine.damage import DamageReports

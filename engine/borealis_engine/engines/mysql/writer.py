@@ -23,8 +23,8 @@ from borealis_engine.engines.mysql.sql.session import Sessions
 from borealis_engine.engines.mysql.sql.statistics import analyze_changed
 from borealis_engine.engines.mysql.sql.variables import Variables
 from borealis_engine.engines.mysql.upgrade import draining
+from borealis_engine.instance.cache.fetching.hot_pages import renew_hot_pages
 from borealis_engine.instance.images.full_volume import FullVolume
-from borealis_engine.instance.images.lazy.hot_pages import renew_hot_pages
 from borealis_engine.instance.sql_engine.writer import RunningWrites
 from borealis_engine.service.grid import sleep_on_grid
 from borealis_engine.service.host.errors import (

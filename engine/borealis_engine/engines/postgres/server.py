@@ -45,9 +45,9 @@ from borealis_engine.engines.postgres.sql.master_role import has_password
 from borealis_engine.engines.postgres.sql.session import SqlAddress, session, sql_errors
 from borealis_engine.engines.postgres.statistics.source import PostgresStatistics
 from borealis_engine.engines.postgres.writer_rules import WriterRules, preload
-from borealis_engine.instance.images.cache.eviction import FindEvictable
-from borealis_engine.instance.images.cache.space_limits import SpaceLimits
-from borealis_engine.instance.images.lazy.missing_pages import is_available
+from borealis_engine.instance.cache.eviction import FindEvictable
+from borealis_engine.instance.cache.fetching.missing_pages import is_available
+from borealis_engine.instance.cache.space_limits import SpaceLimits
 from borealis_engine.instance.images.starting_image import StartingImage
 from borealis_engine.instance.images.still_point import StillPoint
 from borealis_engine.instance.sql_engine.damage import DamageReports

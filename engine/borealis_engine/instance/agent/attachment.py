@@ -32,9 +32,9 @@ from borealis_engine.instance.agent.replay.standstill import STILL_S
 from borealis_engine.instance.agent.replica import Replica
 from borealis_engine.instance.agent.role_state import RoleState
 from borealis_engine.instance.agent.tuning import Tuning
-from borealis_engine.instance.images.data_directory import fits
+from borealis_engine.instance.cache.fetching.missing_pages import is_available
+from borealis_engine.instance.directory.data_directory import fits
 from borealis_engine.instance.images.image_choice import ImageChoice
-from borealis_engine.instance.images.lazy.missing_pages import is_available
 from borealis_engine.instance.images.starting_image import InitialImage, LaterImage, StartingImage
 from borealis_engine.instance.sql_engine.engine import SqlEngine
 from borealis_engine.instance.sql_engine.setup import InstanceSetup, Purpose, ServerConfiguration

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from borealis_engine.contract.status import CacheStatus
-from borealis_engine.instance.images.cache.page_cache import CacheUsage
+from borealis_engine.instance.cache.page_cache import CacheUsage
 from borealis_engine.service.grid import sleep_on_grid
 from borealis_engine.service.host.disk_space import DiskSpace, find_node_disk
 

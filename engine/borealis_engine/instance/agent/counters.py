@@ -8,7 +8,7 @@ from typing import Final
 from borealis_engine.contract.insights import STEPS, WriterChange
 from borealis_engine.instance.agent.load.history import LoadHistory
 from borealis_engine.instance.agent.statistics.collected import CollectedStatistics
-from borealis_engine.instance.images.cache.page_cache import PageCache
+from borealis_engine.instance.cache.page_cache import PageCache
 from borealis_engine.instance.logins.attempts import LoginCounters
 from borealis_engine.instance.sql_engine.server import Server
 from borealis_engine.instance.sql_engine.values import SessionCounts

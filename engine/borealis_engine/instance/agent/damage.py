@@ -22,8 +22,8 @@ from borealis_engine.contract.formats import JsonValue
 from borealis_engine.instance.agent.counters import Counters
 from borealis_engine.instance.agent.kept_settings import keep_value, read_kept_value
 from borealis_engine.instance.agent.replica import Replica
-from borealis_engine.instance.images.lazy.lazy_files import COMPLETE, LazyFiles
-from borealis_engine.instance.images.lazy.page_runs import split_range
+from borealis_engine.instance.cache.fetching.lazy_files import COMPLETE, LazyFiles
+from borealis_engine.instance.cache.fetching.page_runs import split_range
 from borealis_engine.instance.sql_engine.damage import MOST, DamagedPage, Harm
 from borealis_engine.service.grid import sleep_on_grid
 from borealis_engine.service.rest import sleep_or_rest, stir

@@ -20,7 +20,7 @@ from typing import Final
 
 from borealis_engine.contract.volume import Lsn, VolumeConfig
 from borealis_engine.instance.agent.write_limit import find_smallest_claim
-from borealis_engine.instance.images.lazy.crash_guard import MayDiscard, always_discard
+from borealis_engine.instance.cache.fetching.crash_guard import MayDiscard, always_discard
 from borealis_engine.instance.sql_engine.writer import RunningWrites, Writer
 from borealis_engine.service.grid import sleep_on_grid
 from borealis_engine.service.rest import is_resting, sleep_or_rest, stir

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from borealis_engine.instance import preload
-from borealis_engine.instance.images.lazy.missing_pages import is_available
+from borealis_engine.instance.cache.fetching.missing_pages import is_available
 from borealis_engine.instance.sql_engine.engine import SqlEngine
 from borealis_engine.service.host.shared_closing import SharedClosing
 from borealis_engine.service.host.shared_lease import ClientRefusal, SharedLease

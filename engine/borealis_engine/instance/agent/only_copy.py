@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from borealis_engine.contract.volume import Epoch, Lsn
-from borealis_engine.instance.images.cache.page_cache import PageCache
+from borealis_engine.instance.cache.page_cache import PageCache
 from borealis_engine.service.grid import sleep_on_grid
 from borealis_engine.service.rest import is_resting, sleep_or_rest
 from borealis_engine.volume.client.connections import Connections

@@ -13,7 +13,7 @@ from borealis_engine.instance.agent.load.sampler import sample_sessions
 from borealis_engine.instance.agent.rebasing import Rebasing, request_images
 from borealis_engine.instance.agent.replica import Replica
 from borealis_engine.instance.agent.statistics.tasks import list_replica_collection
-from borealis_engine.instance.images.lazy.page_filling import warm_up
+from borealis_engine.instance.cache.fetching.page_filling import warm_up
 from borealis_engine.instance.sql_engine.engine import SqlEngine
 from borealis_engine.service.rest import is_resting
 from borealis_engine.volume.client.members import Members

@@ -15,7 +15,7 @@ from typing import Final
 
 from borealis_engine.contract.volume import Lsn, format_lsn
 from borealis_engine.instance.agent.replica import Replica
-from borealis_engine.instance.images.cache.page_cache import PageCache
+from borealis_engine.instance.cache.page_cache import PageCache
 from borealis_engine.instance.images.image_choice import ImageChoice
 from borealis_engine.instance.images.starting_image import LaterImage
 from borealis_engine.instance.sql_engine.fence import PageFence

@@ -13,12 +13,12 @@ from typing import Final
 
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.instance.agent.only_copy import OnlyCopy
-from borealis_engine.instance.images.cache.page_cache import PageCache
-from borealis_engine.instance.images.changed_files import ChangedFiles
-from borealis_engine.instance.images.data_directory import DataDirectory
+from borealis_engine.instance.cache.fetching.page_faults import PageFaults
+from borealis_engine.instance.cache.fetching.wrapped_calls import require_wrapped
+from borealis_engine.instance.cache.page_cache import PageCache
+from borealis_engine.instance.directory.changed_files import ChangedFiles
+from borealis_engine.instance.directory.data_directory import DataDirectory
 from borealis_engine.instance.images.extraction import OnProgress
-from borealis_engine.instance.images.lazy.page_faults import PageFaults
-from borealis_engine.instance.images.lazy.wrapped_calls import require_wrapped
 from borealis_engine.instance.images.starting_image import StartingImage
 from borealis_engine.instance.sql_engine.engine import SqlEngine
 from borealis_engine.instance.sql_engine.server import WhileClosed

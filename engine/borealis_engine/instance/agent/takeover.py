@@ -9,7 +9,7 @@ from collections.abc import Coroutine
 from typing import Any, Final, TypeVar
 
 from borealis_engine.instance.agent.replica import Replica
-from borealis_engine.instance.images.cache.page_cache import LOST
+from borealis_engine.instance.cache.page_cache import LOST
 from borealis_engine.instance.sql_engine.server import Server
 from borealis_engine.instance.sql_engine.writer import Writer
 from borealis_engine.service.host.errors import PromotionFailed

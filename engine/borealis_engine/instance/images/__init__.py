@@ -1,1 +1,1 @@
-"""Turns the files of a data directory into page images, and page images back into files."""
+"""Chooses, reads and writes page images, and decides when the next one is due."""

@@ -1,4 +1,4 @@
-/* The server's side of deferred files. borealis_engine/instance/images/lazy/deferred_files.py answers.
+/* The server's side of deferred files. borealis_engine/instance/cache/fetching/deferred_files.py answers.
 
    While the map `defers`, the file of a table may be absent although the database has it. So each call that takes a path
    first has the agent create that file, or all files of that folder. Without an answer the call fails with EIO, and never

@@ -1,4 +1,4 @@
-/* The server's side of the disk's free space. borealis_engine/instance/images/cache/space_requests.py answers.
+/* The server's side of the disk's free space. borealis_engine/instance/cache/space_requests.py answers.
 
    All processes draw on one credit of bytes. The process that exhausts it checks the disk and renews it. So the agent does
    not poll, and a write costs one subtraction while there is space. Once space is short, that process also passes the

@@ -1,5 +1,5 @@
 /* The map of the pages that an instance has on its disk: shared by the server's processes and the agent
-   (borealis_engine/instance/images/lazy/missing_pages.py, which creates it).
+   (borealis_engine/instance/cache/fetching/missing_pages.py, which creates it).
 
    It lists extents of files, by inode, and has five bits for each of their pages.
    The process that sets the first bit has *claimed* the page: no other one writes it until the second bit marks it as

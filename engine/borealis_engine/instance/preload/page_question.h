@@ -1,4 +1,4 @@
-/* A server's request for missing pages. The answer is an int32_t: 0, an errno, or CONTENT. images/lazy/map_layout.py
+/* A server's request for missing pages. The answer is an int32_t: 0, an errno, or CONTENT. cache/fetching/map_layout.py
    has the same definitions. */
 #ifndef BOREALIS_PAGE_QUESTION_H
 #define BOREALIS_PAGE_QUESTION_H

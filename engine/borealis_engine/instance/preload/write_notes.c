@@ -1,7 +1,7 @@
 /* Records which pages of which files the server writes, for the materializer.
 
    Pages are marked in memory that all processes of the server share: a file that
-   borealis_engine/instance/images/write_notes.py creates, reads and clears. An unknown part of a file counts as all of it. A
+   borealis_engine/instance/directory/write_notes.py creates, reads and clears. An unknown part of a file counts as all of it. A
    needless mark costs a copy, but a missing one would lose a change. So an overflow of the table is flagged. */
 #include "write_notes.h"
 

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Protocol
 
 from borealis_engine.contract.volume import Epoch, Lsn
-from borealis_engine.instance.images.lazy.lazy_files import LazyFiles
+from borealis_engine.instance.cache.fetching.lazy_files import LazyFiles
 from borealis_engine.instance.sql_engine.engine import SqlEngine
 from borealis_engine.instance.sql_engine.server import Server
 

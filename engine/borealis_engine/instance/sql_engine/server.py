@@ -17,7 +17,7 @@ from typing import Any, Protocol, TypeAlias
 
 from borealis_engine.contract.consumers import Consumers
 from borealis_engine.contract.volume import Lsn
-from borealis_engine.instance.images.cache.eviction import FindEvictable
+from borealis_engine.instance.cache.eviction import FindEvictable
 from borealis_engine.instance.images.still_point import StillPoint
 from borealis_engine.instance.sql_engine.damage import DamageReports
 from borealis_engine.instance.sql_engine.fence import PageFence

@@ -12,7 +12,7 @@ from typing import Final, Self
 from borealis_engine.contract.names import ENV_DATA_DIR, ENV_RUN_DIR
 from borealis_engine.contract.status import Leniency
 from borealis_engine.contract.topology import Topology
-from borealis_engine.instance.images.cache.spill_store import NoSpill, OpenSpill
+from borealis_engine.instance.cache.spill_store import NoSpill, OpenSpill
 from borealis_engine.instance.sql_engine.log_sink import LogSink
 from borealis_engine.service.host.account import Account, make_private, own_name, require_reachable
 from borealis_engine.service.host.directories import list_kept, spread

@@ -16,7 +16,7 @@ from crc32c import crc32c
 from borealis_engine.contract.backup import BackupPlace
 from borealis_engine.contract.encryption import WrappedRing
 from borealis_engine.contract.volume import Lsn, Member, MemberId, format_lsn
-from borealis_engine.instance.images.lazy.missing_pages import is_available
+from borealis_engine.instance.cache.fetching.missing_pages import is_available
 from borealis_engine.instance.images.starting_image import InitialImage, LaterImage, StartingImage
 from borealis_engine.offsite.backup.blob_finder import BlobFinder
 from borealis_engine.offsite.backup.borrowed_backup import REPAIR_HINT, borrow

@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import Final, NamedTuple, Self
 
+from borealis_engine.instance.cache.fetching.page_reader import LayerPart, PageReader, list_live, locate_pages
 from borealis_engine.instance.images.file_rules import FileRules
 from borealis_engine.instance.images.image_reader import Stretch, read_tree
-from borealis_engine.instance.images.lazy.page_reader import LayerPart, PageReader, list_live, locate_pages
 from borealis_engine.instance.images.tree.file_tree import FileTree
 from borealis_engine.instance.images.tree.node_store import Lookup
 from borealis_engine.offsite.regions.errors import LinkBroken

@@ -5,9 +5,9 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from borealis_engine.instance.directory.capture import Captured
 from borealis_engine.instance.images.blob_cipher import BlobEncryptor
 from borealis_engine.instance.images.blob_writer import BlobWriter
-from borealis_engine.instance.images.capture import Captured
 from borealis_engine.instance.images.file_rules import FileRules
 from borealis_engine.instance.images.manifest_writer import ManifestWriter
 from borealis_engine.instance.images.spool import SendBlob, Spool

@@ -1,4 +1,4 @@
-/* Fetches pages of an image and stores them in their files, as images.lazy.page_reader and page_faults do.
+/* Fetches pages of an image and stores them in their files, as cache.fetching.page_reader and page_faults do.
 
    Invariant: a page is stored only if its chunk has the checksum of the layer's table, and is authentic if the image is
    encrypted. Each call asks one storage node for a blob, once. Python repeats whatever has failed, and reports

@@ -114,7 +114,7 @@ class PageTerms(ctypes.Structure):
         ("index", c_void_p),  # of `index_new`
         ("evicts", c_void_p),  # that word of the map
         ("credit", c_int64),  # pages that may be stored before Python checks the disk space again
-        ("stores_one_in", c_uint64),  # of the requests that could bypass the disk: images.lazy.page_admission
+        ("stores_one_in", c_uint64),  # of the requests that could bypass the disk: cache.fetching.page_admission
         ("answered", c_uint64),  # out: requests
     )
 

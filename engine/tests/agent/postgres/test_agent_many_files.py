@@ -8,7 +8,7 @@ import pytest
 from borealis_engine.contract.statistics import STATISTICS, StatisticsReport
 from borealis_engine.contract.status import BacktrackStage, Role
 from borealis_engine.contract.volume import Pin
-from borealis_engine.instance.images.file_listing import MANY_FILES
+from borealis_engine.instance.directory.file_listing import MANY_FILES
 from borealis_engine.instance.sql_engine.setup import MIB
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import Agent, ask, read_lsn

@@ -26,7 +26,7 @@ NEVER_S = 1e6
 ENDLESS = {
     "service.rest.REST_S": NEVER_S,
     "instance.agent.attachment.REPLAY_REST_S": NEVER_S,
-    "instance.images.lazy.hot_pages.FIRST_S": NEVER_S,
+    "instance.cache.fetching.hot_pages.FIRST_S": NEVER_S,
     "storage.server.shell.LONG_HOLD_S": NEVER_S,
     "volume.client.log.committed_end.LONG_HOLD_S": NEVER_S,
     "instance.agent.attachment.STILL_S": NEVER_S,

@@ -11,7 +11,7 @@ import pytest
 from borealis_engine.contract import names
 from borealis_engine.contract.status import BacktrackStage, ResyncRequest, Role
 from borealis_engine.contract.volume import Lsn, Pin
-from borealis_engine.instance.images.lazy.missing_pages import is_available
+from borealis_engine.instance.cache.fetching.missing_pages import is_available
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import DEADLINE_S, Agent, ask, read_lsn
 from borealis_engine.testing.clones import RestoredNodes, revise

@@ -13,7 +13,7 @@ from borealis_engine.contract.engines import POSTGRESQL
 from borealis_engine.contract.status import DatabaseSpec, Role
 from borealis_engine.engines.postgres.binaries import find_binaries
 from borealis_engine.engines.postgres.sql.session import SqlAddress, session
-from borealis_engine.instance.images.lazy.missing_pages import is_available
+from borealis_engine.instance.cache.fetching.missing_pages import is_available
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import Agent, ask
 

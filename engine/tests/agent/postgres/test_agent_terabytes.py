@@ -12,7 +12,7 @@ from borealis_engine.contract import names
 from borealis_engine.contract.status import BacktrackStage, Role
 from borealis_engine.contract.upgrade import CutoverRequest, UpgraderStage, UpgraderTask
 from borealis_engine.contract.volume import Pin
-from borealis_engine.instance.images.lazy.missing_pages import FOLDER
+from borealis_engine.instance.cache.fetching.missing_pages import FOLDER
 from borealis_engine.instance.sql_engine.setup import MIB
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import Agent, ask, read_lsn

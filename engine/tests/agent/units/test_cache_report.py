@@ -7,7 +7,7 @@ from borealis_engine.contract.status import InstanceStatus, Role
 from borealis_engine.instance.agent.cache_report import CacheReport, describe_cache
 from borealis_engine.instance.agent.counters import Counters
 from borealis_engine.instance.agent.metrics import make_registry
-from borealis_engine.instance.images.cache.page_cache import CacheUsage
+from borealis_engine.instance.cache.page_cache import CacheUsage
 
 BEFORE = CacheUsage(
     size=900, used=800, spilled=0, reads=5000, misses=4000, evicted_pages=7, spilled_pages=0, waited_s=1.0

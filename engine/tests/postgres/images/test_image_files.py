@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 from borealis_engine.engines.postgres.image_files import FILES
-from borealis_engine.instance.images.file_listing import find_files
+from borealis_engine.instance.directory.file_listing import find_files
 from borealis_engine.service.host.errors import CaptureFailed
 
 

@@ -19,12 +19,12 @@ from borealis_engine.engines.postgres.sql.session import Session, rows, session
 from borealis_engine.engines.postgres.testing import MemoryVolume
 from borealis_engine.engines.postgres.testing.writer import make_writer
 from borealis_engine.instance.agent.replica import Replica
-from borealis_engine.instance.images.capture import Capture
-from borealis_engine.instance.images.comparison import compare
-from borealis_engine.instance.images.lazy import missing_pages, wrapped_calls
+from borealis_engine.instance.cache.fetching import missing_pages, wrapped_calls
+from borealis_engine.instance.directory.capture import Capture
+from borealis_engine.instance.directory.comparison import compare
+from borealis_engine.instance.directory.write_notes import WriteNotes
 from borealis_engine.instance.images.starting_image import LaterImage
 from borealis_engine.instance.images.testing import MemoryImages
-from borealis_engine.instance.images.write_notes import WriteNotes
 from borealis_engine.instance.preload import LIBRARY
 from borealis_engine.service.host.errors import AttachFailed
 from borealis_engine.testing.waiting import eventually

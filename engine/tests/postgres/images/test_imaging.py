@@ -29,13 +29,13 @@ from borealis_engine.instance.agent.imaging import image_pace, imaging
 from borealis_engine.instance.agent.imaging.image_comparison import EVERYTHING, ComparisonPolicy, ImageComparison
 from borealis_engine.instance.agent.imaging.imaging import Imaging
 from borealis_engine.instance.agent.replica import Replica
+from borealis_engine.instance.directory.capture import Capture
+from borealis_engine.instance.directory.write_notes import WriteNotes
 from borealis_engine.instance.images import pace
-from borealis_engine.instance.images.capture import Capture
 from borealis_engine.instance.images.replay_rate import MIB, ReplayRate
 from borealis_engine.instance.images.starting_image import LaterImage
 from borealis_engine.instance.images.still_point import StillPoint
 from borealis_engine.instance.images.testing import MemoryImages
-from borealis_engine.instance.images.write_notes import WriteNotes
 from borealis_engine.instance.sql_engine.setup import Purpose, ServerConfiguration
 from borealis_engine.service.host.errors import DirectoryDamaged, DirectorySpent, ServerDied
 from borealis_engine.testing.waiting import eventually

@@ -13,8 +13,8 @@ from borealis_engine.engines.postgres.sql.session import session
 from borealis_engine.engines.postgres.testing import MemoryVolume
 from borealis_engine.engines.postgres.testing.writer import make_writer
 from borealis_engine.instance.agent.replica import Replica
-from borealis_engine.instance.images import data_directory
-from borealis_engine.instance.images.capture import Capture
+from borealis_engine.instance.directory import data_directory
+from borealis_engine.instance.directory.capture import Capture
 from borealis_engine.instance.images.starting_image import LaterImage
 from borealis_engine.service.host.errors import InstanceError
 from borealis_engine.volume.proto.manifest import Piece

@@ -25,11 +25,11 @@ from borealis_engine.instance.agent import damage, rebasing
 from borealis_engine.instance.agent.counters import Counters
 from borealis_engine.instance.agent.rebasing import Rebasing
 from borealis_engine.instance.agent.replica import Replica
-from borealis_engine.instance.images.cache import page_cache
-from borealis_engine.instance.images.capture import Capture
+from borealis_engine.instance.cache import page_cache
+from borealis_engine.instance.cache.fetching.missing_pages import is_available
+from borealis_engine.instance.cache.fetching.page_faults import AWAITED_S
+from borealis_engine.instance.directory.capture import Capture
 from borealis_engine.instance.images.image_choice import ImageChoice
-from borealis_engine.instance.images.lazy.missing_pages import is_available
-from borealis_engine.instance.images.lazy.page_faults import AWAITED_S
 from borealis_engine.instance.sql_engine.setup import Purpose, ServerConfiguration
 from borealis_engine.testing.waiting import eventually
 from borealis_engine.volume.proto.pages import PAGE

@@ -11,9 +11,9 @@ from borealis_engine.engines.postgres.image_files import FILES
 from borealis_engine.engines.postgres.sql.session import SqlAddress, session
 from borealis_engine.engines.postgres.testing import MemoryVolume
 from borealis_engine.engines.postgres.testing.writer import make_writer
-from borealis_engine.instance.images.cache.space_limits import SpaceLimits
-from borealis_engine.instance.images.capture import Capture
-from borealis_engine.instance.images.lazy.missing_pages import is_available
+from borealis_engine.instance.cache.fetching.missing_pages import is_available
+from borealis_engine.instance.cache.space_limits import SpaceLimits
+from borealis_engine.instance.directory.capture import Capture
 from borealis_engine.instance.images.starting_image import LaterImage
 from borealis_engine.instance.images.testing import MemorySpill
 from borealis_engine.instance.sql_engine.setup import MIB

@@ -18,9 +18,9 @@ from borealis_engine.engines.postgres.sql.session import session
 from borealis_engine.engines.postgres.testing import MemoryVolume
 from borealis_engine.engines.postgres.testing.writer import make_writer
 from borealis_engine.instance.agent.replica import Replica
-from borealis_engine.instance.images.cache import cache_keeper
-from borealis_engine.instance.images.capture import Capture
-from borealis_engine.instance.images.lazy.missing_pages import is_available
+from borealis_engine.instance.cache import cache_keeper
+from borealis_engine.instance.cache.fetching.missing_pages import is_available
+from borealis_engine.instance.directory.capture import Capture
 from borealis_engine.instance.sql_engine.setup import MIB, Purpose, ServerConfiguration
 from borealis_engine.service.host.disk_space import DiskSpace
 from borealis_engine.testing.waiting import eventually

@@ -12,7 +12,7 @@ from borealis_engine.engines.postgres.sql.session import SqlAddress, rows, sessi
 from borealis_engine.engines.postgres.testing import MemoryVolume
 from borealis_engine.engines.postgres.testing.writer import make_writer
 from borealis_engine.instance.agent.replica import Replica
-from borealis_engine.instance.images.lazy.hot_pages import parse_hot_pages
+from borealis_engine.instance.cache.fetching.hot_pages import parse_hot_pages
 
 
 @pytest.mark.postgres

@@ -10,7 +10,7 @@ from typing import Final
 from borealis_engine.engines.mysql.image_files import FILES
 from borealis_engine.engines.mysql.settings import HOT_PAGES
 from borealis_engine.engines.mysql.sql.session import Row, Sessions
-from borealis_engine.instance.images.lazy.hot_pages import GROUP_PAGES, GROUPS, MOST_EXTENTS
+from borealis_engine.instance.cache.fetching.hot_pages import GROUP_PAGES, GROUPS, MOST_EXTENTS
 from borealis_engine.service.host.errors import ServerDied, StatementFailed
 from borealis_engine.volume.proto.pages import PAGE
 

@@ -21,7 +21,7 @@ from borealis_engine.engines.mysql.settings import BUFFER_POOL
 from borealis_engine.engines.mysql.sql.session import AGENT_HOST, Row, Sessions
 from borealis_engine.engines.mysql.upgrade.standalone import run_standalone
 from borealis_engine.engines.mysql.upgrade.survey import MOST_NAMES, find_invalid_views, list_blockers, list_notes
-from borealis_engine.instance.images.lazy.wrapped_calls import require_wrapped
+from borealis_engine.instance.cache.fetching.wrapped_calls import require_wrapped
 from borealis_engine.instance.sql_engine.major_upgrade import Conversion, Converted, list_parameter_blockers
 from borealis_engine.instance.sql_engine.parameters import replace_refused
 from borealis_engine.instance.sql_engine.server import Server

@@ -1,6 +1,6 @@
 """Lists the pages that PostgreSQL has in its shared buffers, so that the next instance fetches them first.
 
-The list is made by the function behind contrib's pg_buffercache. `images.lazy.hot_pages` describes its format.
+The list is made by the function behind contrib's pg_buffercache. `cache.fetching.hot_pages` describes its format.
 """
 
 import logging
@@ -9,7 +9,7 @@ from typing import Final
 import psycopg
 
 from borealis_engine.engines.postgres.sql.session import Session, SqlAddress, rows, session
-from borealis_engine.instance.images.lazy.hot_pages import MOST_EXTENTS, renew_hot_pages
+from borealis_engine.instance.cache.fetching.hot_pages import MOST_EXTENTS, renew_hot_pages
 from borealis_engine.service.host.errors import ServerDied
 from borealis_engine.volume.client.members import Members
 

@@ -45,7 +45,7 @@ from borealis_engine.engines.postgres.upgrade.slot_transfer import create_slots,
 from borealis_engine.engines.postgres.upgrade.statistics import mark_incomplete, rehearse_statistics
 from borealis_engine.engines.postgres.upgrade.status_folders import COPIED, list_copied, moving_status_folders
 from borealis_engine.engines.postgres.upgrade.survey import ServerSurvey, list_blockers, list_emptied, take_survey
-from borealis_engine.instance.images.lazy.wrapped_calls import require_wrapped
+from borealis_engine.instance.cache.fetching.wrapped_calls import require_wrapped
 from borealis_engine.instance.sql_engine.major_upgrade import Conversion, Converted, list_parameter_blockers
 from borealis_engine.instance.sql_engine.parameters import replace_refused
 from borealis_engine.instance.sql_engine.server import Server

@@ -15,9 +15,9 @@ from typing import Final, Protocol
 
 from crc32c import crc32c
 
-from borealis_engine.instance.images.capture import Captured
-from borealis_engine.instance.images.comparison import compare
-from borealis_engine.instance.images.data_directory import DataDirectory
+from borealis_engine.instance.directory.capture import Captured
+from borealis_engine.instance.directory.comparison import compare
+from borealis_engine.instance.directory.data_directory import DataDirectory
 from borealis_engine.service.host.errors import CaptureFailed
 from borealis_engine.volume.proto.manifest import Piece, parse_manifest
 

@@ -24,9 +24,9 @@ from borealis_engine.instance.agent.imaging.image_pace import ImagePace
 from borealis_engine.instance.agent.imaging.image_space import ImageSpace
 from borealis_engine.instance.agent.imaging.own_rebase import OwnRebase
 from borealis_engine.instance.agent.write_limit import find_smallest_claim
-from borealis_engine.instance.images.cache.rebase import Fence
-from borealis_engine.instance.images.capture import Capture, Captured
-from borealis_engine.instance.images.data_directory import DataDirectory
+from borealis_engine.instance.cache.rebase import Fence
+from borealis_engine.instance.directory.capture import Capture, Captured
+from borealis_engine.instance.directory.data_directory import DataDirectory
 from borealis_engine.instance.images.image_choice import newest_usable
 from borealis_engine.instance.images.pace import CLAIM_SHARE, has_many_epochs
 from borealis_engine.instance.images.replay_rate import MIB, ReplayRate

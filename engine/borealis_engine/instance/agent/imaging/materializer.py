@@ -33,11 +33,11 @@ from borealis_engine.instance.agent.imaging.replay_report import ReplayReport
 from borealis_engine.instance.agent.imaging.snapshot_imaging import SnapshotImaging
 from borealis_engine.instance.agent.replica import Replica
 from borealis_engine.instance.agent.supervisor import Supervisor
-from borealis_engine.instance.images.capture import Capture
-from borealis_engine.instance.images.data_directory import DataDirectory
-from borealis_engine.instance.images.lazy.page_filling import fill_pages, stays_sparse
+from borealis_engine.instance.cache.fetching.page_filling import fill_pages, stays_sparse
+from borealis_engine.instance.directory.capture import Capture
+from borealis_engine.instance.directory.data_directory import DataDirectory
+from borealis_engine.instance.directory.write_notes import WriteNotes
 from borealis_engine.instance.images.replay_rate import ReplayRate, ReplayWork
-from borealis_engine.instance.images.write_notes import WriteNotes
 from borealis_engine.instance.sql_engine.engine import SqlEngine
 from borealis_engine.instance.sql_engine.setup import InstanceSetup, Purpose
 from borealis_engine.instance.sql_engine.values import ReplayProgress

@@ -11,8 +11,8 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-from borealis_engine.instance.images.cache.page_cache import PageCache
-from borealis_engine.instance.images.cache.rebase import Fence
+from borealis_engine.instance.cache.page_cache import PageCache
+from borealis_engine.instance.cache.rebase import Fence
 from borealis_engine.instance.images.image_choice import ImageChoice, ImageReader
 from borealis_engine.instance.images.starting_image import LaterImage
 from borealis_engine.volume.client.errors import BlobUnavailable

@@ -21,7 +21,7 @@ from borealis_engine.instance.agent.statistics.collected import CollectionStep
 from borealis_engine.instance.agent.statistics.context import CollectionContext
 from borealis_engine.instance.agent.statistics.dangers import describe_sequences
 from borealis_engine.instance.agent.statistics.sequences import SequenceScan
-from borealis_engine.instance.images.lazy.deferred_files import DeferredFiles
+from borealis_engine.instance.cache.fetching.deferred_files import DeferredFiles
 from borealis_engine.service.rest import is_resting
 
 PAUSE_FACTOR: Final = 1000

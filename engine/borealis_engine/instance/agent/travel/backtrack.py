@@ -24,7 +24,7 @@ from borealis_engine.instance.agent.takeover import campaign, unless_ended
 from borealis_engine.instance.agent.travel.branching import Branching
 from borealis_engine.instance.agent.travel.origin import VolumeOrigin
 from borealis_engine.instance.agent.travel.restoration import FAILURES, INTERRUPTIONS, Restored, Tell, restore_point
-from borealis_engine.instance.images.cache.space_limits import SpaceLimits
+from borealis_engine.instance.cache.space_limits import SpaceLimits
 from borealis_engine.instance.sql_engine.engine import SqlEngine
 from borealis_engine.instance.sql_engine.setup import InstanceSetup
 from borealis_engine.service.host.directories import Trash

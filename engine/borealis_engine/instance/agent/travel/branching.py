@@ -20,7 +20,7 @@ from borealis_engine.contract.volume import Epoch, Lsn, format_lsn
 from borealis_engine.instance.agent.attachment import InstanceIdentity
 from borealis_engine.instance.agent.takeover import campaign, unless_ended
 from borealis_engine.instance.agent.travel.restoration import Restored
-from borealis_engine.instance.images.capture import Captured
+from borealis_engine.instance.directory.capture import Captured
 from borealis_engine.volume.client.errors import FeedBroken, ImageNotMade, LeadershipEnded
 from borealis_engine.volume.client.images import ImageClient
 from borealis_engine.volume.client.log.leadership import Leadership

@@ -11,8 +11,8 @@ from typing import Final, Protocol, TypeAlias
 from borealis_engine.contract.encryption import WrappedRing
 from borealis_engine.contract.volume import Lsn, MemberId, format_lsn
 from borealis_engine.instance.agent.travel.kept_log import KeptLog
+from borealis_engine.instance.cache.fetching.missing_pages import is_available
 from borealis_engine.instance.images.image_choice import NOT_ENCRYPTED, ImageChoice
-from borealis_engine.instance.images.lazy.missing_pages import is_available
 from borealis_engine.instance.images.starting_image import InitialImage, LaterImage, StartingImage
 from borealis_engine.service.backoff import Backoff
 from borealis_engine.service.host.errors import AttachFailed

@@ -22,13 +22,13 @@ from borealis_engine.contract.status import Leniency
 from borealis_engine.contract.volume import Epoch, Lsn, format_lsn
 from borealis_engine.instance.agent.replica import Replica
 from borealis_engine.instance.agent.travel.origin import Origin
-from borealis_engine.instance.images.capture import Capture, Captured
-from borealis_engine.instance.images.data_directory import fits
-from borealis_engine.instance.images.lazy.missing_pages import is_available
+from borealis_engine.instance.cache.fetching.missing_pages import is_available
+from borealis_engine.instance.directory.capture import Capture, Captured
+from borealis_engine.instance.directory.data_directory import fits
+from borealis_engine.instance.directory.write_notes import WriteNotes
 from borealis_engine.instance.images.replay_rate import ASSUMED
 from borealis_engine.instance.images.spool import SendBlob, discard_blob
 from borealis_engine.instance.images.starting_image import LaterImage, StartingImage
-from borealis_engine.instance.images.write_notes import WriteNotes
 from borealis_engine.instance.sql_engine.engine import SqlEngine
 from borealis_engine.instance.sql_engine.setup import MIB, InstanceSetup, Purpose, ServerConfiguration
 from borealis_engine.instance.sql_engine.values import Wait

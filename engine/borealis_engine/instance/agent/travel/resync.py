@@ -25,10 +25,10 @@ from borealis_engine.instance.agent.replica import Replica
 from borealis_engine.instance.agent.roles import Writing
 from borealis_engine.instance.agent.travel.branching import Branching, Overtaken
 from borealis_engine.instance.agent.travel.restoration import FAILURES, Restored
-from borealis_engine.instance.images.cache.cache_keeper import NO_SPACE
-from borealis_engine.instance.images.cache.page_cache import LOST
-from borealis_engine.instance.images.capture import Capture
-from borealis_engine.instance.images.changed_files import ChangedFiles
+from borealis_engine.instance.cache.cache_keeper import NO_SPACE
+from borealis_engine.instance.cache.page_cache import LOST
+from borealis_engine.instance.directory.capture import Capture
+from borealis_engine.instance.directory.changed_files import ChangedFiles
 from borealis_engine.instance.images.image_choice import newest_usable
 from borealis_engine.instance.sql_engine.engine import SqlEngine
 from borealis_engine.instance.sql_engine.setup import InstanceSetup
