@@ -53,7 +53,7 @@ class Applier:
         self.marks = Marks(start)
         self.wait = Wait.LOG  # as of the last `look`
         self.error = ""  # why the applier has stopped; cleared when it makes progress. Never contains row data
-        self.worked_s = 0.0  # seconds spent in statements that ran for longer than one polling interval
+        self.worked_s = 0.0  # seconds spent in DDL, and in statements that ran for longer than one polling interval
         self.urgent = False  # a promotion is waiting for replay
         self._sessions = sessions
         self._reapplier = reapplier
@@ -88,6 +88,10 @@ class Applier:
         self.error = ""
         self._moved_at = now
         self._blocked_at = math.inf
+
+    def note_definition(self, seconds: float) -> None:
+        """Count the time of a DDL statement. `look` misses short ones, of which little log can have thousands."""
+        self.worked_s += min(seconds, STALL_S)
 
     async def wait_a_little(self, end: Lsn) -> None:
         """Wait at most WAIT_S for the log up to `end` to be applied, then refresh the applier's state."""

@@ -5,6 +5,7 @@ backtrack. If the channel breaks, this server never resumes replication.
 """
 
 import asyncio
+import time
 from collections.abc import AsyncIterator, Iterator
 from contextlib import aclosing, asynccontextmanager, contextmanager, suppress
 from functools import partial
@@ -286,8 +287,10 @@ class BinlogFeed:
         await self._flush()
         with self._holding():
             if part.kind == Kind.PROOF:
+                began = time.monotonic()
                 await self.applier.await_applied(self._handled)
                 await self.comparison.check_definitions(body)
+                self.applier.note_definition(time.monotonic() - began)
             elif await self.applier.apply_all():
                 await self.comparison.begin(body, lambda: self._statements)
 
