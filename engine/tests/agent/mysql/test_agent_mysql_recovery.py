@@ -201,6 +201,24 @@ async def test_definitions_are_compared_after_ddl_and_a_long_alter_table_makes_a
         await maker.kill()
 
 
+async def test_many_short_definitions_make_an_image_due(pods, folder):
+    writer, _ = pods
+    maker = Agent(writer.nodes, folder, 1, program="materializer")
+    never = 3600.0
+    constants = {"instance.agent.imaging.imaging.LONG_STATEMENT_S": 0.5, "engines.mysql.log.applier.STALL_S": never}
+    try:
+        await maker.start({ENV_CONSTANTS: json.dumps(constants)})
+        await maker.ready(Role.MATERIALIZER)
+        start = (await writer.status()).durable_lsn
+        for _ in range(200):
+            await ask(writer, SPEC, *["create table short (i int primary key)", "drop table short"] * 5)
+            if (await maker.status()).image_lsn > start:
+                break
+        assert (await maker.status()).image_lsn > start
+    finally:
+        await maker.kill()
+
+
 async def test_files_of_an_earlier_mysqld_make_an_image_due(pods, folder):
     writer, _ = pods
     maker = Agent(pods[0].nodes, folder, 1, program="materializer")
