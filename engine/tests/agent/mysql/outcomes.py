@@ -7,6 +7,9 @@ import pymysql
 
 # The names of intermediate tables contain process and session IDs
 _INTERNAL_NAME = re.compile(r"#sql[-\w]*")
+# If several foreign keys prevent a DROP or a TRUNCATE, the error names that of the table which was rebuilt longest ago.
+# Borealis rebuilds a table before it numbers the rows, even if that ALTER TABLE then fails.
+_ANY_CHILD = re.compile(r"^(Error (?:3730|1701) .*? a foreign key constraint) .*")
 # A replica's counter omits values that were rolled back. After CREATE TABLE ... SELECT, a replica spells out the
 # collation that the writer's column has by default; the list of columns has the collations in effect. With
 # sql_quote_show_create = 0, stock MySQL stores expressions without quotes.
@@ -49,7 +52,7 @@ def run(session, statement):
             assert session.open, f"the server has closed the connection at: {statement}"
             result = error.args[0], (), 0, None
     warnings = (b" ".join(each).decode(errors="replace") for each in read_rows(session, "show warnings"))
-    return Outcome(*result, tuple(_INTERNAL_NAME.sub("#sql", each) for each in warnings))
+    return Outcome(*result, tuple(_ANY_CHILD.sub(r"\1", _INTERNAL_NAME.sub("#sql", each)) for each in warnings))
 
 
 def list_tables(session):
