@@ -42,6 +42,12 @@ def test_a_flipped_bit_in_a_page_is_found():
     assert FILES.find_damaged("a/t.ibd", 5 * len(half), half + page + half) == 3 * INNODB_PAGE
 
 
+def test_a_large_buffer_pool_has_at_most_a_thousand_chunks():
+    place = LocalSettings(name="i", addresses=(), port=3306, sockets="")
+    chosen = (choose_options(place, Purpose.CLIENTS, {"innodb_buffer_pool_size": size}, {}) for size in ("1G", "384G"))
+    assert [each["innodb_buffer_pool_chunk_size"] for each in chosen] == ["8M", "394M"]
+
+
 def test_no_parameter_replaces_a_setting_of_a_server_with_clients():
     place = LocalSettings(name="i", addresses=("127.0.0.1",), port=3306, sockets="")
     fixed = choose_options(place, Purpose.CLIENTS, {}, {}).keys() - choose_defaults(place).keys()

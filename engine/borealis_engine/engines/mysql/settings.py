@@ -4,6 +4,7 @@ mysqld reads no option file and no persisted variable, and no user may set a glo
 """
 
 import re
+import math
 from collections.abc import Mapping
 from typing import Final
 
@@ -21,6 +22,7 @@ KEPT_BINLOG: Final = 256 * MIB  # bytes that an instance with clients keeps for 
 LOG_SHARE: Final = 16  # the binlog uses at most 1/LOG_SHARE of the disk, and so does the relay log
 FILES_PER_SHARE: Final = 4  # logs are deleted in whole files, so one file must be smaller than that share
 BUFFER_POOL: Final = "innodb_buffer_pool_size"
+MOST_CHUNKS: Final = 1000  # of the buffer pool, as the manual of innodb_buffer_pool_chunk_size advises
 TIME_ZONE: Final = "time_zone"  # set after startup: it has no option of this name, and needs the time zone tables
 # Only the writer has this limit. A replica must apply a transaction that was committed under a higher one
 TRANSACTION_LIMIT: Final = "max_binlog_cache_size"
@@ -139,8 +141,10 @@ def choose_options(
     """
     has_clients = purpose is Purpose.CLIENTS and bool(place.addresses)
     listening = {"bind_address": ",".join(place.addresses), "port": str(place.port)}
+    pool = parse_number(parameters.get(BUFFER_POOL, "")) or place.shared_buffers
     return {
         **FORMAT,
+        "innodb_buffer_pool_chunk_size": f"{max(8, math.ceil(pool / MOST_CHUNKS / MIB))}M",
         **choose_defaults(place),
         **created,
         **{name: value for name, value in parameters.items() if name not in NO_OPTIONS},
