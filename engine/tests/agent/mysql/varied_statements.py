@@ -108,7 +108,9 @@ class VariedGenerator(StatementGenerator):
     def _migration(self):
         table = self._pick(*TABLES, *COPIES)
         change = f"alter table {table} {self._pick(*MIGRATIONS)}{self._pick('', '', '', ', algorithm = copy')}"
-        return self._pick(
+        # A copy reserves as many numbers as the statistics estimate rows, and these may be renewed at any time
+        numbers = "auto_increment" in change or "serial" in change
+        return (f"analyze table {table}",) * numbers + self._pick(
             (change,),
             (change, f"show full columns from {table} where extra not like 'DEFAULT%'"),
             (f"alter table {table} add {self._column()}",),
