@@ -3,8 +3,8 @@
 mysqld reads no option file and no persisted variable, and no user may set a global variable.
 """
 
-import re
 import math
+import re
 from collections.abc import Mapping
 from typing import Final
 

@@ -141,6 +141,20 @@ async def test_an_interrupted_session_keeps_waiting(held, function):
     assert (await held.release(commit)).rowcount == 1
 
 
+@pytest.mark.parametrize(("timeout", "end"), [("session", "commit"), ("in_transaction_session", "commit and chain")])
+async def test_an_idle_timeout_begins_with_the_acknowledgment(held, timeout, end):
+    async def has_ended():
+        return not await rows(held.agent, "select 1 from pg_stat_activity where usename = 'u'")
+
+    commit = await held.hold(held.user.execute(f"begin; set idle_{timeout}_timeout = '1s'; {UPDATE}; {end}"))
+    assert not (await asyncio.wait({commit}, timeout=1))[0]
+    released = time.monotonic()
+    await held.release(commit)
+    await eventually(has_ended, "the timeout ends the session")
+    assert time.monotonic() - released >= 1
+    await held.user.close()
+
+
 @pytest.mark.parametrize("fault", ["lease", signal.SIGQUIT, signal.SIGKILL])
 async def test_a_writer_that_ends_acknowledges_nothing(held, fault):
     commit = await held.hold(held.user.execute(UPDATE))

@@ -22,7 +22,15 @@
 #define PREPARE 4         /* XACT_EVENT_PREPARE */
 #define USERSET 6         /* PGC_USERSET (utils/guc.h) */
 #define DYNAMIC_DEFAULT 1 /* PGC_S_DYNAMIC_DEFAULT */
+#define IDLE_IN_TRANSACTION 7 /* TimeoutId (utils/timeout.h) */
+#define IDLE_SESSION (&TransactionTimeout ? 9 : 8)
 
+extern int TransactionTimeout __attribute__((weak)); /* since PostgreSQL 17 */
+extern int IdleSessionTimeout __attribute__((weak));
+extern int IdleInTransactionSessionTimeout __attribute__((weak));
+bool get_timeout_active(int id) __attribute__((weak));
+void disable_timeout(int id, bool keep_indicator) __attribute__((weak));
+void enable_timeout_after(int id, int milliseconds) __attribute__((weak));
 extern int synchronous_commit __attribute__((weak));
 extern uint64_t XactLastCommitEnd __attribute__((weak));
 uint32_t GetTopTransactionIdIfAny(void) __attribute__((weak));
@@ -66,11 +74,22 @@ static int await_confirmation(void) {
   return 1;
 }
 
+/* PostgreSQL starts its idle timers before it sends the acknowledgment. Return whether this one was running. */
+static bool stop_timer(int id, int milliseconds) {
+  if (!milliseconds || !get_timeout_active(id)) return false;
+  disable_timeout(id, false);
+  return true;
+}
+
 int await_local_commits(void) {
   if (!awaited) return 1;
   int before = errno;
   uint32_t event = report_standby_wait();
+  bool is_idle = stop_timer(IDLE_SESSION, IdleSessionTimeout);
+  bool is_in_transaction = stop_timer(IDLE_IN_TRANSACTION, IdleInTransactionSessionTimeout);
   if (await_mailbox(awaited) || await_confirmation()) awaited = 0;
+  if (is_idle) enable_timeout_after(IDLE_SESSION, IdleSessionTimeout);
+  if (is_in_transaction) enable_timeout_after(IDLE_IN_TRANSACTION, IdleInTransactionSessionTimeout);
   report_wait(event);
   errno = before;
   return !awaited;
