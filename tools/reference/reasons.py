@@ -16,7 +16,7 @@ from tools.reference import ROOT
 _WORD: Final = re.compile(r"(?:[A-Z][a-z0-9]+)+")
 _NO_REASONS: Final = {  # other words of that form in the plans
     *("True", "False", "Unknown", "Pod", "Secret", "Service", "ConfigMap", "EndpointSlice", "NetworkPolicy"),
-    *("Bound", "Exist", "Gi", "Ground", "LoadBalancer", "Node", "PersistentVolumeClaim", "Snapshot", "Storage"),
+    *("Bound", "Exist", "Gi", "Ground", "LoadBalancer", "Mi", "Node", "PersistentVolumeClaim", "Snapshot", "Storage"),
 }
 
 

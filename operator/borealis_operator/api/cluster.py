@@ -46,7 +46,7 @@ from borealis_operator.api.fields import (
 from borealis_operator.api.iam import IamSpec, parse_iam
 from borealis_operator.api.log_export import parse_log_export
 from borealis_operator.api.monitoring import parse_monitoring
-from borealis_operator.api.names import INSTANCE, MATERIALIZER, READER, SKIP_BACKUP, STORAGE, WRITER
+from borealis_operator.api.names import INSTANCE, READER, SKIP_BACKUP, STORAGE, WRITER
 from borealis_operator.api.parameters import (
     SortedParameters,
     parse_parameters,
@@ -57,6 +57,7 @@ from borealis_operator.api.parameters import (
 from borealis_operator.api.pods.classes import CLASS_NAME
 from borealis_operator.api.pods.gateway import GlobalSpec, parse_global
 from borealis_operator.api.pods.maintenance import MaintenanceWindow, parse_maintenance_window
+from borealis_operator.api.pods.materializer import parse_materializer_resources
 from borealis_operator.api.pods.memory import describe_shortage
 from borealis_operator.api.pods.placement import Placement, parse_placement, parse_zones
 from borealis_operator.api.pods.proxy import ProxySpec, parse_proxy
@@ -355,8 +356,8 @@ def parse_spec(spec: Raw, status: ClusterStatus, catalogue: Catalogue, *, create
         database_name=parse_database_name(spec, engine),
         master_username=parse_master_username(spec, engine),
         master_secret=_secret_name(spec),
-        resources=serverless.resources if serverless else _server_resources(spec, INSTANCE, engine),
-        materializer_resources=_server_resources(spec, MATERIALIZER, engine),
+        resources=serverless.resources if serverless else _instance_resources(spec, engine),
+        materializer_resources=parse_materializer_resources(spec, engine),
         serverless=serverless,
         ttl_s=duration(spec, "ttl", "spec.ttl", default="") if "ttl" in spec else 0.0,
         scratch=parse_scratch(spec),
@@ -452,10 +453,10 @@ def _storage(spec: Raw) -> StorageSpec:
     )
 
 
-def _server_resources(spec: Raw, component: str, engine: EngineProfile) -> Resources:
-    asked = parse_resources(spec, component)
+def _instance_resources(spec: Raw, engine: EngineProfile) -> Resources:
+    asked = parse_resources(spec, INSTANCE)
     if shortage := describe_shortage(engine, asked):
-        raise ConfigInvalid(f"spec.{component}.resources.memory", shortage, "raise it, or leave it out")
+        raise ConfigInvalid("spec.instance.resources.memory", shortage, "raise it, or leave it out")
     return asked
 
 

@@ -31,7 +31,7 @@ class Resources:
     memory_limit: str = ""
 
 
-def parse_resources(spec: Raw, component: str) -> Resources:
+def parse_resources(spec: Raw, component: str, *, default_cpu: str = DEFAULT_CPU) -> Resources:
     """Parse `resources` in the section `component` of a DBCluster's spec; ConfigInvalid names a wrong field."""
     given = subsection(spec, component, "resources")
     field = f"spec.{component}.resources"
@@ -40,7 +40,7 @@ def parse_resources(spec: Raw, component: str) -> Resources:
         memory=quantity(given, "memory", f"{field}.memory"),
         cpu_limit=quantity(given, "cpuLimit", f"{field}.cpuLimit"),
     )
-    reserved = asked.cpu or DEFAULT_CPU
+    reserved = asked.cpu or default_cpu
     if asked.cpu_limit and parse_quantity(asked.cpu_limit) < parse_quantity(reserved):
         raise ConfigInvalid(f"{field}.cpuLimit", f"is below the {reserved} that are reserved", "raise it, or lower cpu")
     return asked

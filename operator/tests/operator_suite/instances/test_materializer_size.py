@@ -40,7 +40,7 @@ def list_sizes(stage):
         ({"instance": {"dbInstanceClass": "db.4xlarge"}, "engine": "mysql"}, ("8000m", "32768Mi")),
         ({"serverless": {"maxCapacity": 16}}, SMALL),
         ({**XLARGE, "materializer": {"resources": {"memory": "1Gi"}}}, ("2000m", "1Gi")),
-        ({**XLARGE, "materializer": {"resources": {"cpuLimit": "1"}}}, ("1", "8192Mi")),
+        ({**XLARGE, "materializer": {"resources": {"cpuLimit": "80m"}}}, ("80m", "8192Mi")),
     ],
 )
 async def test_the_size_of_a_new_cluster(stage, spec, size):
@@ -59,6 +59,14 @@ async def test_an_existing_cluster_keeps_the_small_size_until_the_field_is_set(r
     await running.settle()
     assert list_sizes(running) == [("3", "1Ti")]
     assert others < set(running.named("Pod"))
+
+
+async def test_memory_without_a_unit_is_refused_and_replaces_nothing(running):
+    pods = running.named("Pod")
+    change(running, materializer={"resources": {"memory": 4}})
+    await running.settle()
+    assert "spec.materializer.resources.memory" in told(running)["Reconciled"]["message"]
+    assert running.named("Pod") == pods
 
 
 async def test_a_small_one_stands_in_until_a_node_has_room(running, monkeypatch):
