@@ -214,7 +214,7 @@ soak: setup $(if $(findstring mysql,$(ENGINE)),mysql,postgresql)  ## an encrypte
 		$(if $(REPORT),--report $(REPORT)) $(if $(TRAVEL),--travel) $(if $(OPERATIONS),--operations) $(if $(REGIONS),--regions $(REGIONS)) $(if $(PLAIN),--plain) \
 		$(if $(SMALL_DISKS),--small-disks)
 
-bench: setup postgresql  ## against stock PostgreSQL and MySQL; writes docs/reference/performance.md (4 hours; LONG=1; QUICK=1; PARTS=mysql; MINUTES=150 is a limit)
+bench: setup postgresql  ## against stock PostgreSQL and MySQL; writes docs/reference/performance.md (8 hours; LONG=1; QUICK=1; PARTS=mysql; MINUTES=150 is a limit)
 	$(if $(filter upgrade postgresql,$(or $(PARTS),upgrade)),tools/prepare postgresql-18)
 	$(if $(filter failover postgresql,$(or $(PARTS),failover)),tools/prepare pgbouncer)
 	$(if $(filter mysql%,$(or $(PARTS),mysql)),tools/prepare mysql && tools/prepare sysbench)

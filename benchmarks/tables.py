@@ -37,12 +37,21 @@ COMPARISONS: Final[Mapping[str, tuple[tuple[str, str], Mapping[str, str]]]] = { 
         "production.c16.writer_cpu_ms": "the same: CPU time of the writer for a commit, ms",
         "production.c16.cpu_ms": "the same: CPU time of all servers for a commit, ms",
         "hot_row": "one hot row: commits a second",
+        "contended.local": "one hot row, Borealis with `synchronous_commit = local`: commits a second",
+        "contended.local.scale1": "the same for TPC-B at scale 1",
+        "contended.local.scale10": "the same for TPC-B at scale 10",
         "uuid_keys": "inserts with random UUID keys: commits a second",
         "batch.rate": "batch job: rows a second",
         "batch.commit_p99_ms": "small commits beside it: p99, ms",
         "mysql.production.c16": "MySQL, 16 clients: commits a second",
         "mysql.production.c16.behind_s": "the same: until the replicas have caught up, s",
         "mysql.production.c16.cpu_ms": "the same: CPU time of all servers for a commit, ms",
+    }),
+    "sustained": (("Borealis", "peer"), {
+        "sustained.memory": "ten random rows, in half the memory: commits a second",
+        "sustained.large": "TPC-B, 1.6 times the memory: commits a second",
+        "sustained.huge": "TPC-B, 8 times the memory: commits a second",
+        "sustained.mysql": "MySQL, 1.6 times the memory: commits a second",
     }),
     "reads": (("Borealis", "peer"), {
         "reads": "reads by key, all pages in memory: queries a second",
@@ -144,7 +153,15 @@ CEILING_PARTS: Final = {
     "replay": "PostgreSQL's replay, in a reader or the materializer",
 }
 CEILING_UNITS: Final = {"commits": "commits", "wal_mb": "MB of WAL", "pages": "page reads"}
-HEADLINES: Final = ("pinned.c1", "pinned.c16", "mysql.pinned.c16", "hot_row", "uuid_keys", "batch.rate")
+HEADLINES: Final = (
+    "pinned.c1",
+    "pinned.c16",
+    "mysql.pinned.c16",
+    "hot_row",
+    "contended.local",
+    "uuid_keys",
+    "batch.rate",
+)
 HEADLINE_FAILOVERS: Final = {  # by the start of the scenario's name
     "The writer's PostgreSQL killed": "the writer's PostgreSQL is killed",
     "The writer's Kubernetes node frozen": "the writer's node is lost (frozen)",
