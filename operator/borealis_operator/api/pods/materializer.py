@@ -1,4 +1,4 @@
-"""Parse `spec.materializer`."""
+"""Parse the CPU and memory in `spec.materializer`."""
 
 from typing import Final
 
