@@ -2,8 +2,8 @@
 
 Each C file may include only the files listed after the next `>`. The last two groups belong to the generic library:
 
-    answers | logins | slots | sequences | page_checksums | prepared_transactions | advisory_locks
-    > wal_cache | local_commits > hint_bits | wal_level | mailbox | light_checkpoints | dba | write_protection
+    answers | logins | slots | sequences | page_checksums | prepared_transactions | advisory_locks > wal_cache
+    > local_commits > hint_bits | wal_level | mailbox | light_checkpoints | dba | write_protection
     > boundaries | vacuum_counters | layout_proof | slot_table | mailbox_table > startup_listing > internals | errors
     > agent_request | closing | lease | pressure > preload
 """
