@@ -248,6 +248,18 @@ async def test_views_and_accounts_get_names_beyond_ascii_only_in_utf8(source):
     await succeed(source, "revoke select on é from u", "drop user é", "drop view vé", "drop table é", charset="latin1")
 
 
+async def test_stored_columns_are_not_computed_again_on_the_writer_alone(source):
+    await succeed(source, PADDED, "insert into padded (i, c) values (1, 'a')", "create index k on padded (c)")
+    changes = ("alter table padded force,", "create unique index u on d.padded (c)", "drop index k on padded")
+    done = await source.run(
+        "create table t (i int key)", PADDING, "set old_alter_table = on", "optimize table t",
+        "optimize table t, `d`.padded", *(each.rstrip(",") for each in changes),
+        *(f"{each} algorithm = copy" for each in changes), "set old_alter_table = off", "optimize table padded",
+        database="d",
+    )  # fmt: skip
+    assert codes(done) == [0] * 4 + [1235] * 4 + [0] * 5
+
+
 async def test_a_change_of_columns_names_its_algorithm_under_old_alter_table(source):
     convert = "alter table t convert to character set latin1"
     done = await source.run(

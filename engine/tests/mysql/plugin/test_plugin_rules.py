@@ -121,7 +121,7 @@ def test_without_an_audit_log_the_plugin_has_no_duty_for_ordinary_statements():
         "alter_table", "create_table", "create_event", "alter_event", "set_option", "revoke", "revoke_all",
         "set_password", "flush", "analyze", "optimize", "repair", "create_index", "rename_table", "grant", "xa_prepare",
         "savepoint", "rollback_to_savepoint", "update_multi", "show_processlist", "create_procedure",
-        "create_spfunction", "create_function", "create_udf", "create_view", "create_user", "alter_user",
+        "create_spfunction", "create_function", "create_udf", "create_view", "create_user", "alter_user", "drop_index",
     }  # fmt: skip
     duties = plan_duties(AuditRules(classes=("role", "misc"), retention_days=1))
     assert (duties["select"], duties["drop_user"] & ~Duty.QUOTED, duties["*"]) == (

@@ -75,6 +75,8 @@ def plan_duties(rules: AuditRules | None) -> dict[str, Duty]:
             duties[command] |= Duty.RECORDED_FOR_ROLES if command in JOINING else Duty.RECORDED_IF_READING
     for command in ("alter_table", "create_index", "create_event", "alter_event", "grant", "xa_prepare"):
         duties[command] |= Duty.VETTED
+    for command in ("drop_index", "optimize"):  # only for `copying`
+        duties[command] |= Duty.VETTED
     for command in ("revoke", "revoke_all", "set_password"):
         duties[command] |= Duty.UNRESTRICTED
     for command in ("alter_table", "create_index", "create_table", "rename_table"):

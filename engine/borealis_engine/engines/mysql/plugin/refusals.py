@@ -38,7 +38,7 @@ STRICT_REPLICAS: Final = (
     f"{REFUSES} of an earlier release would apply it with innodb_strict_mode = ON. Turn that on in the session, or "
     "first upgrade all pods of the cluster and remove spec.storage.compatibleWith"
 )
-OTHER_ALGORITHM: Final = f"{REFUSES} would ignore old_alter_table. Instead, add the clause ALGORITHM = COPY"
+OTHER_ALGORITHM: Final = f"{REFUSES} would ignore old_alter_table. Turn it off, or add the clause ALGORITHM = COPY"
 _OTHER_NUMBERS: Final = f"{REFUSES} could give the rows other AUTO_INCREMENT numbers"
 _COPY_TABLE: Final = (
     "copy the table: CREATE TABLE new LIKE old; run this ALTER TABLE on new; INSERT INTO new (columns) SELECT columns "

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from borealis_engine.engines.mysql.plugin import frames, grants, keys, refusals
+from borealis_engine.engines.mysql.plugin.copying import list_copied_tables
 from borealis_engine.engines.mysql.plugin.definitions import (
     Code,
     PresentColumn,
@@ -61,6 +62,8 @@ class StatementCheck:
         refusal, code, table = await question.compute(_read, question)
         if self._terms.is_new and not refusal:
             refusal = await question.compute(refusals.explain_locale, code)
+        if SessionFact.ALTERS_BY_COPY in question.facts and await self._copies_stored_columns(code, table):
+            refusal = refusal or refusals.OTHER_ALGORITHM
         if refusal:
             return refusal
         match code[0].key:
@@ -74,6 +77,12 @@ class StatementCheck:
             case "create" | "alter" if SessionFact.LAX in question.facts and not self._terms.adjusts_appliers():
                 return refusals.STRICT_REPLICAS
         return frames.KEYLESS if table is None else await self._vet_table(code, table)
+
+    async def _copies_stored_columns(self, code: Code, table: TableDefinition | None) -> bool:
+        for place in list_copied_tables(code, table, self._question.database):
+            if any(column.stored for column in await read_columns(self._sessions, *place)):
+                return True
+        return False
 
     async def _vet_table(self, code: Code, table: TableDefinition) -> str:
         if table.exists:
