@@ -1,11 +1,10 @@
 """Finds the resource for which the container's processes wait most, from the kernel's pressure stall information."""
 
-import os
 import re
 from pathlib import Path
 from typing import Final
 
-from borealis_engine.service.host.usage import CGROUP
+from borealis_engine.service.host.usage import CGROUP, is_own_container
 
 RESOURCES: Final = ("cpu", "io", "memory")
 STALLED_PERCENT: Final = 20.0  # of the last minute
@@ -14,7 +13,7 @@ _AVERAGE: Final = re.compile(r"some .*avg60=([0-9.]+)")
 
 def find_bottleneck(cgroup: Path = CGROUP) -> str | None:
     """Return one of RESOURCES, or "" if none is short. Return None if the kernel does not tell for this container."""
-    if os.getpid() != 1 or not (cgroup / "memory.current").exists():  # the node's own cgroup lacks that file
+    if not is_own_container(cgroup):
         return None
     try:
         stalls = {name: float(_AVERAGE.findall((cgroup / f"{name}.pressure").read_text())[0]) for name in RESOURCES}

@@ -18,9 +18,14 @@ class Usage(NamedTuple):
     shared: int = 0  # bytes of shared memory. From /proc, the most that one process has mapped, with its programs
 
 
+def is_own_container(cgroup: Path) -> bool:
+    """Return whether this process is a container's PID 1, and `cgroup` is that container's cgroup of version 2."""
+    return os.getpid() == 1 and (cgroup / "memory.current").exists()  # the node's own cgroup lacks that file
+
+
 def measure_container(cgroup: Path = CGROUP) -> Usage | None:
     """Return the container's usage if this process is its PID 1; None otherwise, or without cgroup v2."""
-    if os.getpid() != 1 or not (cgroup / "memory.current").exists():  # the node's own cgroup lacks that file
+    if not is_own_container(cgroup):
         return None
     try:
         lines = (cgroup / "cpu.stat").read_text() + (cgroup / "memory.stat").read_text()

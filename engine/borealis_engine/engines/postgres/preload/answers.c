@@ -41,12 +41,6 @@
 #define LEAST_STRIDE (64ULL << 10)
 #define MOST_STRIDE (1ULL << 20) /* two strides fill what the log writer has under way (UNDER_WAY of core/leading) */
 
-/* One step of a wait for `confirmed_lsn`. */
-static void sleep_ms(long milliseconds) {
-  hurry_walsender();
-  nanosleep(&(struct timespec){.tv_nsec = milliseconds * 1000000}, NULL);
-}
-
 struct log_page { /* the header of each WAL page (access/xlog_internal.h) */
   uint16_t magic, info;
   uint32_t timeline;
@@ -180,7 +174,7 @@ ssize_t pwritev(int fd, const struct iovec *data, int count, off_t offset) {
 
 /* Wait until the volume has the flushed WAL, or that below `end`. Return 0 if the process is interrupted first. */
 static int await_durable(uint64_t end) {
-  if (!layout_proven() && !proof_pending()) return 1; /* this server never has a volume */
+  if (!has_volume()) return 1;
   int before = errno;
   while (proof_pending() && !is_interrupted()) sleep_ms(10);
   uint64_t flushed = layout_proven() ? flushed_lsn() : UINT64_MAX, wanted = end < flushed ? end : flushed;

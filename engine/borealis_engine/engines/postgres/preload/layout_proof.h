@@ -7,6 +7,7 @@
 #include "preload.h"
 
 #pragma GCC visibility push(hidden)
+int has_volume(void); /* whether this server is the writer, or may become it */
 int layout_proven(void);
 int proof_pending(void); /* whether this server may become a writer, and the layout is not proven yet */
 /* Call it before a write to PostgreSQL's log. Return whether this is the witness, and its commit waits for the volume. */

@@ -7,7 +7,6 @@
 
 #include <errno.h>
 #include <stdbool.h>
-#include <time.h>
 
 #include "internals.h"
 #include "layout_proof.h"
@@ -52,8 +51,6 @@ static void note_transaction_end(int event, void *unused __attribute__((unused))
   if (event == PREPARE) note_commit(flushed_lsn());
 }
 
-static bool has_volume(void) { return layout_proven() || proof_pending(); }
-
 void note_prepared_end(void) {
   if (has_volume() && synchronous_commit == LOCAL_FLUSH) note_commit(flushed_lsn());
 }
@@ -68,8 +65,7 @@ void watch_local_commits(void) {
 static int await_confirmation(void) {
   for (int waits = 0; !layout_proven() || confirmed_lsn(FLUSHED) < awaited; waits++) {
     if (is_quitting() || is_orphaned() || lease_passed()) return 0;
-    hurry_walsender();
-    nanosleep(&(struct timespec){.tv_nsec = waits < 100 ? 1000000 : 10000000}, NULL);
+    sleep_ms(waits < 100 ? 1 : 10);
   }
   return 1;
 }

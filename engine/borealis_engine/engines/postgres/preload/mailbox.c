@@ -18,6 +18,7 @@
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/syscall.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "internals.h"
@@ -51,6 +52,11 @@ static int sleep_on(_Atomic uint32_t *futex, uint32_t value, uint32_t bits, int6
 
 void hurry_walsender(void) {
   if (table && !atomic_exchange(&table->is_hurried, 1)) syscall(SYS_futex, &table->is_hurried, FUTEX_WAKE, 1);
+}
+
+void sleep_ms(long milliseconds) {
+  hurry_walsender();
+  nanosleep(&(struct timespec){.tv_nsec = milliseconds * 1000000}, NULL);
 }
 
 /* Whether this is one whole XLogData, with which the walsender has caught up. */

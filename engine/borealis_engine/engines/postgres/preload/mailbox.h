@@ -6,6 +6,7 @@
 
 #pragma GCC visibility push(hidden)
 void hurry_walsender(void);                     /* call it before a wait for `confirmed_lsn`: it ends the naps for a while */
+void sleep_ms(long milliseconds);               /* one step of such a wait */
 void nap_after(const void *sent, size_t size); /* call it after each `send` */
 /* Post a commit that is flushed up to `end`. Return whether it became durable soon, and before any cancel. */
 int await_mailbox(uint64_t end);
