@@ -11,11 +11,13 @@ from borealis_engine.contract import names
 from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.status import Role
 from borealis_engine.engines.postgres.formats.wal_format import SEGMENT_MIB
+from borealis_engine.instance.agent.free_space import BACK, HEADROOM
 from borealis_engine.storage.disk import journal_file
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import DEADLINE_S, Agent, ask
 from borealis_engine.testing.forked import ENV_CONSTANTS
 from borealis_engine.testing.waiting import eventually
+from borealis_engine.volume.core.space_limit import LEAST_RESERVE
 
 from .conftest import HURRIED
 from .postgres.test_agent_sparse_images import WIDE, small_disk, write
@@ -66,6 +68,13 @@ async def create_noise(writer, engine, table, megabytes):
 
 async def leave_free(nodes, megabytes):
     await nodes.hold(0, (await nodes.status(0)).bytes_used + megabytes * MIB)
+
+
+async def make_full(writer):
+    """Stop writes however slowly the log has grown, and then leave a little less space than they need to resume."""
+    await leave_free(writer.nodes, (LEAST_RESERVE + HEADROOM) // MIB - 2)
+    await writer.until(lambda status: status.full)
+    await leave_free(writer.nodes, int(LEAST_RESERVE + BACK * HEADROOM) // MIB - 2)
 
 
 async def await_image(writer, maker):
@@ -121,8 +130,7 @@ async def test_a_volume_that_one_table_has_filled_recovers_when_another_is_dropp
     await writer.until(lambda status: status.full)
     assert 0 < number < 40  # the rest is for the reserve and for their image
     await await_image(writer, maker)
-    await leave_free(writer.nodes, 58)
-    await writer.until(lambda status: status.full)
+    await make_full(writer)
     pages = (await writer.nodes.status(0)).page_bytes
     await drop(writer, engine, "earlier")
     await await_pages_below(maker, pages - 40 * MIB)
@@ -144,7 +152,7 @@ async def test_the_image_of_a_vacuum_does_not_fit(pods, engine, remedy, disk):
         await maker.kill()
         await ask(writer, SPEC, "vacuum freeze large")
         end = (await writer.status()).durable_lsn
-        await leave_free(writer.nodes, 58)
+        await make_full(writer)
         await maker.start()
         await maker.until(lambda status: "no space" in status.message)
         if not disk:  # the first refused image may have been captured in the middle of the vacuum
