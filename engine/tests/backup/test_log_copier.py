@@ -177,3 +177,33 @@ async def test_no_log_is_stored_whose_epoch_the_volume_has_cut_out_meanwhile(cop
     with pytest.raises(LogGone, match="no longer has the epoch"):
         await asyncio.wait_for(copier.run(lambda _: None), DEADLINE_S)
     assert copying.contents.end == SIZE
+
+
+async def test_log_is_collected_during_an_upload_and_is_not_restorable_by_it(copying, monkeypatch):
+    monkeypatch.setattr(log_copier, "PART", 100)
+    monkeypatch.setattr(log_copier, "LARGE_PART", 3000)
+    sizes = []
+    admitted = asyncio.Semaphore(0)
+    put = copying.contents.put_log
+
+    async def put_slowly(span, part):
+        sizes.append(span.end - span.start)
+        await admitted.acquire()
+        await put(span, part)
+
+    async def commit_endlessly(start):
+        while True:
+            copying.commit(100)
+            yield RecordPiece(lsn=Lsn(copying.end - 100), data=bytes(100))
+            await asyncio.sleep(0.01)
+
+    monkeypatch.setattr(copying.contents, "put_log", put_slowly)
+    monkeypatch.setattr(copying.feed, "pieces", commit_endlessly)
+    async with copying.at_work():
+        await eventually(lambda: copying.end > SIZE + 100, every=0.01)
+        second_commit = time.time()
+        await eventually(lambda: copying.end == SIZE + 3100)
+        assert sizes == [100]
+        admitted.release()
+        await eventually(lambda: sizes == [100, 3000])
+        assert max(copying.told, await copying.find_completion()) < second_commit

@@ -1,4 +1,8 @@
-"""Continuously copies a volume's transaction log into its backup."""
+"""Continuously copies a volume's transaction log into its backup.
+
+One object is uploaded at a time, so that a crash leaves no gap. The next one collects all log that arrives meanwhile.
+So objects grow with the load and the store's latency, and the parts of a large object are uploaded concurrently.
+"""
 
 import asyncio
 import time
@@ -16,6 +20,7 @@ from borealis_engine.volume.encryption.ring import KeyRing
 from borealis_engine.volume.proto.backup import LogSpan, render_log
 
 PART: Final = 8 << 20  # bytes of log after which an object is written
+LARGE_PART: Final = 32 << 20  # bytes of log after which reading waits for the upload
 WAIT_S: Final = 2.0  # seconds for which log is buffered before it is uploaded
 MANY: Final = 64  # small objects that are merged into one
 ASK_S: Final = 2.0  # seconds between queries for the end of the committed log
@@ -51,6 +56,7 @@ class LogCopier:
         self._complete_at = 0.0  # all commits from before this time, in seconds since 1970, have been read and replayed
         self._stored_at = 0.0  # all commits from before this time are in the store, which records that
         self._copied_at = 0.0  # when the last part was written
+        self._upload: asyncio.Task[None] | None = None
         # The log and the spans of the small objects that are not merged yet
         self._recent = bytearray()
         self._parts = list[LogSpan]()
@@ -75,24 +81,43 @@ class LogCopier:
 
     async def run(self, on_copied: Callable[[float], None]) -> None:
         """Copy log until cancelled. `on_copied` is called with the time before which all commits are in the store."""
+        try:
+            await self._read_log(lambda: on_copied(self._stored_at))
+        finally:
+            if self._upload is not None:
+                self._upload.cancel()
+                await asyncio.gather(self._upload, return_exceptions=True)
+
+    async def _read_log(self, report: Callable[[], None]) -> None:
         waiting = bytearray()
         since = 0.0
-        async with aclosing(self._records.pieces(self.end)) as pieces:
+        read = self.end
+        async with aclosing(self._records.pieces(read)) as pieces:
             async for piece in pieces:  # a piece, possibly empty, arrives every second
                 since = since if waiting else time.monotonic()
                 waiting += piece.data
-                if self._goal is not None:
-                    _, committed_end, polled_at = self._goal
-                    if min(self.end + len(waiting), self._replayed()) >= committed_end:
-                        if committed_end > find_stranded_end(self._records.history):
-                            self._complete_at = polled_at
-                        self._goal = None
+                read = Lsn(read + len(piece.data))
+                self._check_goal(read)
+                if self._upload is not None:
+                    if piece.data and len(waiting) < LARGE_PART and not self._upload.done():
+                        continue
+                    await self._upload
+                    self._upload = None
                 if len(waiting) >= PART or (waiting and time.monotonic() - since >= WAIT_S):
-                    await self._copy(bytes(waiting))
-                    waiting.clear()
+                    self._upload = asyncio.create_task(self._copy(waiting, self._complete_at, report))
+                    waiting = bytearray()
                 elif not waiting:
                     await self._mark()
-                on_copied(self._stored_at)
+                report()
+
+    def _check_goal(self, read: Lsn) -> None:
+        if self._goal is None:
+            return
+        _, committed_end, polled_at = self._goal
+        if min(read, self._replayed()) >= committed_end:
+            if committed_end > find_stranded_end(self._records.history):
+                self._complete_at = polled_at
+            self._goal = None
 
     async def conclude(self, history: History, end: Lsn, at: float) -> None:
         """Finish the final backup: wait until the log is uploaded up to `end`, and mark the time `at` as restorable.
@@ -117,26 +142,35 @@ class LogCopier:
             await self._contents.put_mark(Mark(end=self.end, at=self._complete_at))
             self._stored_at = self._complete_at
 
-    async def _copy(self, data: bytes) -> None:
+    async def _copy(self, data: bytearray, complete_at: float, report: Callable[[], None]) -> None:
         """Upload a part of the log, preceded by the epoch history. Raise LogGone if the history no longer covers it."""
         if self.end < find_cut(self._records.history):
             raise LogGone(f"the volume's history no longer has the epoch at {format_lsn(self.end)}")
         if epoch_of(self._records.history) not in self._contents.epochs:
             await self._contents.put_history(self._records.history)
+        if len(data) >= PART:
+            await self._merge()
         self._copied_at = time.time()
-        span = await self._put(self.end, data)
+        span = await self._put(self.end, data, complete_at)
         self.end = span.end
-        self._stored_at = self._complete_at
-        self._recent += data
-        self._parts.append(span)
+        self._stored_at = complete_at
+        if len(data) < PART:
+            self._recent += data
+            self._parts.append(span)
+        report()
         if len(self._recent) >= PART or len(self._parts) >= MANY:
-            if len(self._parts) > 1:
-                await self._put(self._parts[0].start, bytes(self._recent))
-                await self._contents.log.delete(self._parts)
-            self._recent.clear()
-            self._parts.clear()
+            await self._merge()
 
-    async def _put(self, start: Lsn, data: bytes) -> LogSpan:
+    async def _merge(self) -> None:
+        """Replace the recent small objects with one."""
+        if len(self._parts) > 1:
+            await self._put(self._parts[0].start, self._recent, self._stored_at)
+            await self._contents.log.delete(self._parts)
+        self._recent = bytearray()
+        self._parts = []
+
+    async def _put(self, start: Lsn, data: bytearray, complete_at: float) -> LogSpan:
         span = LogSpan(start=start, end=Lsn(start + len(data)))
-        await self._contents.put_log(span, render_log(start, data, complete_at=self._complete_at, keys=self._keys))
+        part = await asyncio.to_thread(render_log, start, data, complete_at=complete_at, keys=self._keys)
+        await self._contents.put_log(span, part)
         return span

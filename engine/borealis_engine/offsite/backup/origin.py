@@ -47,6 +47,7 @@ from borealis_engine.volume.proto.manifest import Piece, parse_manifest
 logger = logging.getLogger(__name__)
 T = TypeVar("T")
 AHEAD: Final = 8  # parts of the log that are read before they are needed
+AHEAD_BYTES: Final = 64 << 20  # of log in those parts, after which no further one is read
 PATIENCE_S: Final = 600.0  # how long an outage of the store is tolerated while a page image is read
 AGAIN_S: Final = 2.0
 WINDOW: Final = 4 << 30  # bytes of log whose parts are listed at once
@@ -107,14 +108,15 @@ class BackupLog:
     async def _read_ahead(self, spans: Iterable[LogSpan]) -> AsyncGenerator[tuple[Lsn, bytes], None]:
         """Yield parts of the log, prefetching up to AHEAD of them. Raise LogGone if one is damaged."""
         left = deque(spans)
-        reads = deque[tuple[str, asyncio.Task[bytes]]]()
+        reads = deque[tuple[LogSpan, asyncio.Task[bytes]]]()
         contents = self._contents
         try:
             while left or reads:
-                while left and len(reads) < AHEAD:
-                    name = contents.folder + left.popleft().name
-                    reads.append((name, asyncio.create_task(contents.store.get(name))))
-                name, read = reads[0]
+                while left and len(reads) < AHEAD and sum(span.end - span.start for span, _ in reads) < AHEAD_BYTES:
+                    span = left.popleft()
+                    reads.append((span, asyncio.create_task(contents.store.get(contents.folder + span.name))))
+                span, read = reads[0]
+                name = contents.folder + span.name
                 try:
                     at, data, _ = parse_log(await read, self._keys)
                 except (ObjectMalformed, EncryptionError) as error:
