@@ -1206,6 +1206,13 @@ spec:
                           x-kubernetes-validations: &memory
                             - rule: "type(self) == int ? self >= 0 : self.matches('^[0-9]+([.][0-9]+)?( ?(k|Ki|[MGT]i?)B?)?$')"
                               message: "is not a valid memory quantity; use a form such as 512Mi, 4Gi or 4GB"
+                    hugePages:
+                      description: >-
+                        PostgreSQL only. Huge pages of 2 MiB that each instance requests in addition to its memory, such as 5Gi.
+                        They are used if all shared memory fits into them. A change causes a rolling restart.
+                      x-kubernetes-int-or-string: true
+                      anyOf: [{type: integer}, {type: string}]
+                      x-kubernetes-validations: *memory
                     scratch:
                       description: >-
                         An ephemeral volume for each instance, on which it caches pages. If omitted, the cache is on the disk of

@@ -13,6 +13,8 @@ actions:
     test: local/tests/cluster/test_sessions.py::test_a_pile_up_is_shown_as_a_tree_and_ends_with_its_root
   terminate-idle:
     test: local/tests/cluster/test_incidents.py::test_a_connection_leak
+  use-huge-pages:
+    test: operator/tests/operator_suite/pods/test_huge_pages.py::test_only_the_instances_are_replaced_and_get_whole_pages
   end-prepared:
     test: local/tests/cluster/test_sessions.py::test_the_prepared_transaction_of_another_user_is_named_and_ended
   end-prepared-by-sql:
@@ -373,6 +375,7 @@ runbooks:
     Terminate that user's sessions that: [terminate-idle]
     Then correct the application. A: [change-application, use-proxy, set-parameter]
     If the status names the: [raise-connection-limit]
+    If page tables take much: [change-application, use-proxy, use-huge-pages]
   BorealisCopiesDiffer:
     Do not delete the writer's: []
     If the resynchronization cannot start: [dump-and-load]

@@ -154,6 +154,7 @@ conditions:
       false:
         ConnectionsNearLimit: An instance has reached `spec.monitoring.thresholds.connectionsPercent`.
         ConnectionsExhausted: It has also reached 98 % of its limit, so new connections may be refused.
+        PageTablesLarge: The page tables of an instance's sessions take a quarter of its memory.
         RoleConnectionsNearLimit: A role has reached `spec.monitoring.thresholds.connectionsPercent` of its own limit.
         DatabaseConnectionsNearLimit: A database of PostgreSQL has reached that share of its own limit.
     LockWaitsShort:

@@ -56,6 +56,7 @@ borealis_instance_differing_tables: '0'
 borealis_instance_damaged_pages_total: '0'
 borealis_instance_durable_lsn: rises with writes
 borealis_instance_epoch: the same on all
+borealis_instance_failed_evictions_total: 'constant; rising: the disk of the instance is overloaded'
 borealis_instance_evicted_pages_total: 'constant, or rises slowly; fast: the disk is much smaller than what is read'
 borealis_instance_image_bytes_total: follows the changes, not the size of the database
 borealis_instance_image_differences_total: '0: a difference is a bug. Such an image is not published, and the next one has all pages'

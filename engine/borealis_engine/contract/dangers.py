@@ -23,6 +23,7 @@ class DangerReason(StrEnum):
     CONNECTIONS_NEAR_LIMIT = "ConnectionsNearLimit"
     ROLE_NEAR_LIMIT = "RoleConnectionsNearLimit"
     DATABASE_NEAR_LIMIT = "DatabaseConnectionsNearLimit"
+    PAGE_TABLES_LARGE = "PageTablesLarge"
     SESSIONS_BLOCKED = "SessionsBlocked"
     STATEMENTS_TIME_OUT = "StatementsTimeOut"
     LOCK_TABLE_NEARLY_FULL = "LockTableNearlyFull"
@@ -42,6 +43,7 @@ DANGER_CONDITIONS: Final[Mapping[str, tuple[DangerReason, ...]]] = {  # the reas
     ),
     "ConnectionsSufficient": (
         DangerReason.CONNECTIONS_EXHAUSTED,
+        DangerReason.PAGE_TABLES_LARGE,
         DangerReason.CONNECTIONS_NEAR_LIMIT,
         DangerReason.ROLE_NEAR_LIMIT,
         DangerReason.DATABASE_NEAR_LIMIT,

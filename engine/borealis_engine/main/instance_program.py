@@ -79,6 +79,7 @@ environment:
   {names.ENV_DATA_DIR}    where data directories are made and thrown away
   {names.ENV_DATA_SHARED}  "true": that is on the node's disk, of which the kubelet wants 15 % free
   {names.ENV_DATA_LIMIT}  bytes that the pod may use of the node's disk; default: no limit
+  {names.ENV_HUGE_PAGES}  bytes of huge pages that PostgreSQL may use; default: none
   {names.ENV_RUN_DIR}     unix sockets
   {names.ENV_TLS_DIR}     holds ca.crt, tls.crt and tls.key (role {names.ROLE_INSTANCE})
   {names.ENV_SERVER_TLS_DIR}  holds tls.crt and tls.key that the server shows to clients; default: no TLS
@@ -193,6 +194,8 @@ def read_configuration(environment: Environment, listen: Callable[[str], tuple[s
             account=choose_account(profile),
             server_tls=environment.optional_folder(names.ENV_SERVER_TLS_DIR),
             logs=read_trail(environment, name),
+            huge_pages=environment.parsed(names.ENV_HUGE_PAGES, int, "give a number of bytes", "0"),
+            owns_shared_memory=os.getpid() == 1,  # local mode's pods share the machine's
         ),
         identity=_read_identity(environment, name, volume),
     )

@@ -1,10 +1,12 @@
 """On a small disk, writes of pages wait for the spill, and the log keeps its reserve."""
 
 import asyncio
+import errno
 import math
 
 import pytest
 from borealis_engine.instance.cache import cache_keeper
+from borealis_engine.instance.cache.fetching.missing_pages import MissingPages
 from borealis_engine.instance.cache.space_limits import SpaceLimits
 from borealis_engine.service.host.disk_space import DiskSpace
 from borealis_engine.testing.waiting import eventually
@@ -66,6 +68,17 @@ async def test_a_file_of_three_times_the_disk_is_written_and_read(cached, file):
     await cached.assert_complete()
     await cached.run("for name in ('tables/new', 'sort.tmp'): os.close(opened(name)); os.unlink(name)")
     await eventually(lambda: not cached.store.blobs, seconds=60)
+
+
+async def test_an_eviction_that_a_slow_call_prevents_is_counted_and_repeated(cached, monkeypatch):
+    def fail_once(pages, extents):
+        patch.undo()
+        raise OSError(errno.EBUSY, "a call is slow")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(MissingPages, "evict", fail_once)
+        await cached.run(FILL + f"file = opened('tables/new'); fill(file, {DISK}); check(file, {DISK})")
+    assert cached.cache.usage.failed_evictions
 
 
 async def test_many_small_files_are_spilled(cached):

@@ -34,7 +34,7 @@ async def attach(
     def make(
         number: int, *, configuration: ServerConfiguration | None = None, parameters: Mapping[str, str] | None = None,
         server_tls: Path | None = None, later: LaterImage | None = None, has_clients: bool = True,
-        logs: LogSink | None = None, open_spill: OpenSpill = NoSpill,
+        logs: LogSink | None = None, open_spill: OpenSpill = NoSpill, **more,
     ) -> Replica:  # fmt: skip
         run = folder / f"run-{number}"
         addresses = (f"{subnet}.{number}",) if has_clients else ()
@@ -43,7 +43,7 @@ async def attach(
         )
         setup = InstanceSetup(
             data=folder / f"data-{number}", run=run, place=place, account=choose_account(), server_tls=server_tls,
-            logs=logs, open_spill=open_spill,
+            logs=logs, open_spill=open_spill, **more,
         )  # fmt: skip
         setup.prepare()
         replica = Replica(

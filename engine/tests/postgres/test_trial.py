@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from borealis_engine.contract.settings import Settings
-from borealis_engine.engines.postgres import engine, postmaster
+from borealis_engine.engines.postgres import engine, shared_memory
 from borealis_engine.instance.sql_engine.parameters import part
 from borealis_engine.instance.sql_engine.setup import MIB
 from borealis_engine.testing.authority import SERVER, make_certificates
@@ -95,7 +95,7 @@ async def test_what_started_once_and_does_not_any_more_costs_itself_alone(
     assert (await show(replica, "wal_buffers"), tuned.refused) == ("512MB", {})
     await replica.stop()
     tuned.forget()
-    monkeypatch.setattr(postmaster, "memory", lambda: 4 * 500 * MIB)
+    monkeypatch.setattr(shared_memory, "memory", lambda: 4 * 500 * MIB)
     replica = await tuned.start(maker(attach))
     assert list(tuned.refused) == ["wal_buffers"]
     assert await show(replica, "work_mem") == "5MB"

@@ -56,6 +56,7 @@ from borealis_operator.api.parameters import (
 )
 from borealis_operator.api.pods.classes import CLASS_NAME
 from borealis_operator.api.pods.gateway import GlobalSpec, parse_global
+from borealis_operator.api.pods.huge_pages import parse_huge_pages
 from borealis_operator.api.pods.maintenance import MaintenanceWindow, parse_maintenance_window
 from borealis_operator.api.pods.materializer import parse_materializer_resources
 from borealis_operator.api.pods.memory import describe_shortage
@@ -156,6 +157,7 @@ class ClusterSpec:
     master_secret: str  # name of the user's own Secret; empty: the operator generates a password
     resources: Resources  # per instance (the maximum, if serverless); empty if `instance_class` is set
     scratch: Scratch  # of instances
+    huge_pages: int  # bytes for each instance
     asked_version: str = ""  # `spec.engineVersion` as the user wrote it
     image_variant: str = ""
     instance_class: str = ""
@@ -361,6 +363,7 @@ def parse_spec(spec: Raw, status: ClusterStatus, catalogue: Catalogue, *, create
         serverless=serverless,
         ttl_s=duration(spec, "ttl", "spec.ttl", default="") if "ttl" in spec else 0.0,
         scratch=parse_scratch(spec),
+        huge_pages=parse_huge_pages(spec, engine),
         instance_class=_class(spec),
         instance_placement=parse_placement(spec, INSTANCE),
         storage_placement=parse_placement(spec, STORAGE),

@@ -35,6 +35,7 @@ from borealis_operator.api.names import (
     tls_name,
 )
 from borealis_operator.api.pods.containers import own_container
+from borealis_operator.api.pods.huge_pages import RESOURCE as HUGE_PAGES
 from borealis_operator.api.pods.maintenance import ANNOTATION_IMAGE
 from borealis_operator.api.pods.memory import NEEDS
 from borealis_operator.api.pods.pod_request import ANNOTATION_DIGEST, PodRequest
@@ -130,7 +131,11 @@ def request_instance_pod(cluster: Cluster, resources: Resources) -> PodRequest:
     """Return the spec's settings for an instance pod that has these resources."""
     spec = cluster.spec
     request = PodRequest(
-        resources=resources, placement=spec.instance_placement, scratch=spec.scratch, log_export=spec.log_export
+        resources=resources,
+        placement=spec.instance_placement,
+        scratch=spec.scratch,
+        log_export=spec.log_export,
+        huge_pages=spec.huge_pages,
     )
     if spec.serverless is None:  # with a range, the agent reports whether there are sessions
         return replace(request, capacity=CapacityRange()) if spec.temporary else request
@@ -150,6 +155,10 @@ def render_instance_pod(
     if (capacity := request.capacity) is not None:
         container["env"].append({"name": ENV_SERVERLESS, "value": capacity.to_json()})
         container["resources"]["requests"] |= render_requests(capacity.least) if capacity.least else {}
+    if request.huge_pages:
+        container["env"].append({"name": names.ENV_HUGE_PAGES, "value": str(request.huge_pages)})
+        for bound in ("requests", "limits"):
+            container["resources"].setdefault(bound, {})[HUGE_PAGES] = f"{request.huge_pages >> 20}Mi"
     if (origin := cluster.spec.origin) is not None:
         container["env"] += _describe_origin(cluster, origin)
         mount_source_key(pod, origin.kms_key)

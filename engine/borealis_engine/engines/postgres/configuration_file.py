@@ -39,6 +39,11 @@ class ConfigurationFile:
         """Enable TLS with the certificate in the data directory. Call this before the server starts."""
         self.current = replace(self.current, tls=True)
 
+    def enable_huge_pages(self) -> None:
+        """Make huge pages the default, and write the file. Call this before the server starts."""
+        self.current = replace(self.current, huge_pages=True)
+        directory.configure(self._data, self.current, account=self._account)
+
     async def change(self, edit: Callable[[PostgresConfiguration], PostgresConfiguration]) -> None:
         """Apply `edit` to the configuration, write the files, and wait until PostgreSQL has reloaded them."""
         async with self._reloading:

@@ -12,10 +12,8 @@ from typing import Final, Self
 
 from borealis_engine.engines.postgres.backend_watch import BackendWatch
 from borealis_engine.engines.postgres.serverlog import ServerLog
-from borealis_engine.instance.sql_engine.setup import MIB
 from borealis_engine.service.host.account import Account
 from borealis_engine.service.host.errors import ServerDied
-from borealis_engine.service.host.memory import memory
 from borealis_engine.service.host.process import STOP_GRACE_S, Launcher, ServerProcess, end_all_in, reap
 
 # SIGQUIT is the immediate shutdown, and SIGINT the fast one, which hangs without a quorum
@@ -23,7 +21,6 @@ LAUNCHER: Final = Launcher(halt=signal.SIGQUIT, shut_down=signal.SIGINT, hidden=
 START_S: Final = 60.0  # seconds without progress after which a PostgreSQL that accepts no session counts as dead
 LOOK_S: Final = 0.02  # polling interval in seconds during a trial start
 # A quarter of the memory is for buffers, a quarter for other shared memory, the rest for sessions and files
-MEMORY_SHARE: Final = 4
 _IPC_RMID: Final = 0
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
 
@@ -111,21 +108,6 @@ def clear_sockets(run: Path) -> None:
     """Remove the sockets and lock files of a killed server. Their process ids may belong to other processes by now."""
     for socket in run.glob(".s.PGSQL.*"):
         socket.unlink(missing_ok=True)
-
-
-def explain_shortage(command: Sequence[str], account: Account | None, *, data: Path, buffers: int) -> str:
-    """Return an error message if PostgreSQL would need too much shared memory beside its buffers, or else "".
-
-    `command` starts PostgreSQL in `data`, and `buffers` is its shared_buffers in bytes. Raise CommandFailed if
-    PostgreSQL refuses the command itself. This function blocks.
-    """
-    needs = int(LAUNCHER.run([*command, "-C", "shared_memory_size"], account, cwd=data)) * MIB - buffers
-    if needs <= (most := memory() // MEMORY_SHARE):
-        return ""
-    return (
-        f"PostgreSQL would take {needs // MIB} MiB of memory beside its buffers, and {most // MIB} MiB are for that:"
-        " choose a lower value or a larger instance class"
-    )
 
 
 def try_start(command: Sequence[str], account: Account | None, *, data: Path, timeout: float) -> str | None:

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from borealis_engine.contract.consumers import Consumers
 from borealis_engine.contract.volume import Lsn
-from borealis_engine.engines.postgres import directory, recovery
+from borealis_engine.engines.postgres import directory, recovery, shared_memory
 from borealis_engine.engines.postgres.amcheck import require_intact
 from borealis_engine.engines.postgres.audit.collector import Collector, choose_audit_library
 from borealis_engine.engines.postgres.binaries import Binaries
@@ -32,7 +32,7 @@ from borealis_engine.engines.postgres.log.restartpoint import quiesced
 from borealis_engine.engines.postgres.log.segments import Segments
 from borealis_engine.engines.postgres.log.standby_feedback import tell_feedback
 from borealis_engine.engines.postgres.log.wal_cache import WalCache, choose_share
-from borealis_engine.engines.postgres.postmaster import START_S, Postmaster, clear_sockets, explain_shortage, is_ready
+from borealis_engine.engines.postgres.postmaster import START_S, Postmaster, clear_sockets, is_ready
 from borealis_engine.engines.postgres.preload import LIBRARY
 from borealis_engine.engines.postgres.serverlog import STALE_PLAN, CrashReport, RedoFailure
 from borealis_engine.engines.postgres.settings import PostgresConfiguration, command_line
@@ -209,7 +209,7 @@ class PostgresServer:
         crash = CrashReport()
         segments = Segments(self.sql_address, self.feed.records, self._data, setup.account)
         wal = WalCache(self._data, setup.run, self.feed.records, segments, lambda: self.process.halt(STOP_GRACE_S))
-        arguments = command_line(self._binaries.major, has_clients=bool(setup.place.addresses), is_hot=first.is_hot)
+        arguments = _choose_arguments(setup, first)
 
         def pass_on(text: str) -> None:
             on_text(text)
@@ -232,8 +232,8 @@ class PostgresServer:
             tail.extend(line for line in lines if not line.startswith("LOCATION:"))
 
         try:
-            if first.parameters and first.limits == first.wanted_limits:  # what the log needs is not the user's choice
-                await asyncio.to_thread(_require_memory, self._binaries, setup, self._data, arguments, first.buffers)
+            command = [self._binaries.path("postgres"), "-D", str(self._data), *arguments]
+            await asyncio.to_thread(_prepare_memory, self.file, setup, self._data, command)
             await self._stack.enter_async_context(self.feed.serve(setup.run))
             if lasting := _prepare_slots(self, setup, self._data, environment):
                 await self._stack.enter_async_context(lasting.serve())
@@ -457,14 +457,22 @@ def _give_up_if_lacking(server: PostgresServer) -> bool:
     return bool(lacking)
 
 
-def _require_memory(
-    binaries: Binaries, setup: InstanceSetup, data: Path, arguments: Sequence[str], buffers: int
-) -> None:
-    """Raise ServerDied if the user's parameters need so much memory that the kernel would kill the pod."""
-    command = [binaries.path("postgres"), "-D", str(data), *arguments]
+def _choose_arguments(setup: InstanceSetup, first: PostgresConfiguration) -> list[str]:
+    arguments = command_line(first.major, has_clients=bool(setup.place.addresses), is_hot=first.is_hot)
+    return arguments + shared_memory.claim_posix_memory() if setup.owns_shared_memory else arguments
+
+
+def _prepare_memory(file: ConfigurationFile, setup: InstanceSetup, data: Path, command: Sequence[str]) -> None:
+    """Turn huge pages on if they suffice. Raise ServerDied if the user's parameters would get the pod killed."""
+    first = file.current
+    is_users_choice = first.parameters and first.limits == first.wanted_limits  # else the log needs these limits
+    if not is_users_choice and not setup.huge_pages:
+        return
     try:
-        lacking = explain_shortage(command, setup.account, data=data, buffers=buffers)
+        size = shared_memory.measure_shared_memory(command, setup.account, data=data)
     except CommandFailed as error:
         raise ServerDied(str(error)) from error
-    if lacking:
+    if is_users_choice and (lacking := shared_memory.explain_shortage(size, buffers=first.buffers)):
         raise ServerDied(lacking)
+    if setup.huge_pages and shared_memory.fits_huge_pages(size, limit=setup.huge_pages):
+        file.enable_huge_pages()

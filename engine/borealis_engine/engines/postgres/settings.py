@@ -67,7 +67,7 @@ DISPOSABLE: Final[Mapping[str, str]] = {  # on the command line
     "synchronous_commit": "on",
     "synchronous_standby_names": STANDBY_NAME,
     "archive_mode": "off",
-    # In the data directory, so that it neither leaves files in /dev/shm nor is limited by its size
+    # In the data directory, so that a killed server leaves no files in /dev/shm. Pods override it (`shared_memory`)
     "dynamic_shared_memory_type": "mmap",
     # A limit would also apply to the log writer's slot; `slots.watch` limits the others
     "max_slot_wal_keep_size": "-1",
@@ -117,6 +117,7 @@ class PostgresConfiguration(ServerConfiguration):
     major: int = min(LAYOUTS)  # decides the defaults of the limits
     tls: bool = False  # certificate and key are in the data directory
     lz4: bool = False  # PostgreSQL is known to be built with it
+    huge_pages: bool = False  # the pod has enough of them
     library: str = ""  # a list; these are preloaded before those of the user's shared_preload_libraries
     urgent: bool = False  # a promotion is pending, so replay cancels conflicting queries immediately
     draining: bool = False  # as `read_only`, while consumers of slots confirm the last commits before an upgrade
@@ -214,6 +215,8 @@ def render_configuration(configuration: PostgresConfiguration) -> str:
     parameters = {name: value for name, value in configuration.parameters.items() if name != ORIGINS}
     limits = {name: str(value) for name, value in (configuration.limits or configuration.wanted_limits).items()}
     defaults = DEFAULTS if configuration.lz4 else {**DEFAULTS, "wal_compression": "off"}
+    if configuration.huge_pages:
+        defaults = {**defaults, "huge_pages": "try"}
     return render_settings({**defaults, **parameters, **limits, **own})
 
 

@@ -17,8 +17,9 @@ from borealis_engine.engines.postgres import directory
 from borealis_engine.engines.postgres.binaries import Binaries
 from borealis_engine.engines.postgres.catalogue import complaint
 from borealis_engine.engines.postgres.initdb import run_initdb
-from borealis_engine.engines.postgres.postmaster import START_S, explain_shortage, try_start
+from borealis_engine.engines.postgres.postmaster import START_S, try_start
 from borealis_engine.engines.postgres.settings import BUFFERS, FEED_PORT, PostgresConfiguration, command_line
+from borealis_engine.engines.postgres.shared_memory import explain_shortage, measure_shared_memory
 from borealis_engine.instance.sql_engine.parameters import part
 from borealis_engine.instance.sql_engine.server_certificate import ServerCertificate
 from borealis_engine.instance.sql_engine.setup import MIB, InstanceSetup
@@ -76,10 +77,10 @@ class _Attempt:
                 f"could not determine within {TRIAL_S:g} s which parameters prevent PostgreSQL from starting"
             )
         try:
-            lacking = explain_shortage(command, setup.account, data=data, buffers=self._plain.place.shared_buffers)
+            size = measure_shared_memory(command, setup.account, data=data)
         except CommandFailed as error:
             return complaint(str(error))
-        if lacking:
+        if lacking := explain_shortage(size, buffers=self._plain.place.shared_buffers):
             return lacking
         output = try_start(command, setup.account, data=data, timeout=min(START_S, left))
         return "" if output is None else complaint(output)

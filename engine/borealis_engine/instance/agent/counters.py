@@ -63,6 +63,11 @@ class Counters:
         """Return how many pages have been evicted from the disk cache."""
         return self._evicted_before + (self._cache.usage.evicted_pages if self._cache else 0)
 
+    @property
+    def failed_evictions(self) -> int:
+        """Return how many rounds of eviction have failed in the present data directory."""
+        return self._cache.usage.failed_evictions if self._cache else 0
+
     def follow_cache(self, cache: PageCache | None) -> None:
         """Switch to the cache of a new data directory, keeping the eviction total."""
         self._evicted_before = self.evicted_pages

@@ -133,6 +133,8 @@ def _of_counters(counters: Counters) -> Iterator[Metric]:
     yield _counter(
         "evicted_pages", "Pages evicted from a disk that is smaller than the database.", counters.evicted_pages
     )
+    text = "Rounds of eviction that have failed, usually because a read or write of the database server took too long."
+    yield _counter("failed_evictions", text, counters.failed_evictions)
     yield _counter("promotions", "Leaderships begun by this process.", counters.promotions)
     yield _counter("log_bytes", "Bytes of transaction log sent to the volume as the writer.", counters.latency.bytes)
     text = "Seconds for which sessions have paused because the materializer was behind, all together."

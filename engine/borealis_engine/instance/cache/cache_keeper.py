@@ -66,6 +66,7 @@ class CacheKeeper:
         self._demands: list[int] = []  # the bytes beyond the reserve for which each caller waits
         self._is_exhausted = False  # the last round has found that no more space can be freed
         self.last_refusal = ""  # why a write has failed, even if the server has freed space since; reset by an upload
+        self.failed_rounds = 0  # of eviction
         self._spill_error = ""  # why the last upload has failed
         self._refused_since = math.inf  # by the monotonic clock
         self._spill_backoff = Backoff(0.1)
@@ -250,6 +251,7 @@ class CacheKeeper:
         except (SpillRefused, BlobUnavailable, ManifestMalformed) as error:
             self._note_failed_upload(error)
         except OSError as error:
+            self.failed_rounds += 1
             if error.errno != errno.EBUSY:  # a process of the server is slow
                 self._note_exhausted(f"pages cannot be evicted: {error}")
         self._measure_disk()

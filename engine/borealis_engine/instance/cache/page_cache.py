@@ -53,6 +53,7 @@ class CacheUsage:
     evicted_pages: int
     spilled_pages: int
     waited_s: float  # for how long writes have waited for space, all together
+    failed_evictions: int = 0
     permanent: int | None = None  # of `spilled`, what only a restart frees; None if a re-base does
     refusal: str = ""  # why statements cannot enlarge files now; empty if they can
     last_refusal: str = ""  # see `CacheKeeper.last_refusal`
@@ -191,6 +192,7 @@ class PageCache:
             evicted_pages=self._eviction.evicted,
             spilled_pages=self.spilled.written,
             waited_s=self._keeper.waited_s,
+            failed_evictions=self._keeper.failed_rounds,
             refusal=self._keeper.refusal,
             last_refusal=self._keeper.last_refusal,
         )

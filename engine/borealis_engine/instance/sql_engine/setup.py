@@ -46,6 +46,8 @@ class InstanceSetup:
     server_tls: Path | None = None  # BOREALIS_SERVER_TLS_DIR; holds the certificate for clients
     logs: LogSink | None = None  # None unless the cluster has an audit log, or exports the server log
     open_spill: OpenSpill = NoSpill  # opens the remote store for changed pages that do not fit into `data`
+    huge_pages: int = 0  # BOREALIS_HUGE_PAGES; bytes
+    owns_shared_memory: bool = False  # no other server uses /dev/shm
 
     def prepare(self) -> None:
         """Create the instance's directories, and remove the processes and data that an earlier agent has left.
@@ -75,7 +77,7 @@ class InstanceSetup:
         """
         run = self.run / name
         place = replace(self.place, addresses=(), sockets=str(run), shared_buffers=LEAST_BUFFERS)
-        return replace(self, run=run, place=place, server_tls=None, logs=None)
+        return replace(self, run=run, place=place, server_tls=None, logs=None, huge_pages=0, owns_shared_memory=False)
 
 
 class Purpose(Enum):

@@ -16,6 +16,7 @@ class Usage(NamedTuple):
     cpu_s: float  # since its start, with the children that have ended
     private: int  # bytes that are neither shared memory nor the cache of files
     shared: int = 0  # bytes of shared memory. From /proc, the most that one process has mapped, with its programs
+    page_tables: int = 0  # bytes of `private`; known only for a container
 
 
 def is_own_container(cgroup: Path) -> bool:
@@ -30,8 +31,9 @@ def measure_container(cgroup: Path = CGROUP) -> Usage | None:
     try:
         lines = (cgroup / "cpu.stat").read_text() + (cgroup / "memory.stat").read_text()
         values = {name: int(value) for name, value in map(str.split, lines.splitlines())}
-        private = values["anon"] + values.get("pagetables", 0)  # each backend has its own for the shared buffers
-        return Usage(cpu_s=values["usage_usec"] / 1e6, private=private, shared=values["shmem"])
+        page_tables = values.get("pagetables", 0)  # each backend has its own for the shared buffers
+        private = values["anon"] + page_tables
+        return Usage(cpu_s=values["usage_usec"] / 1e6, private=private, shared=values["shmem"], page_tables=page_tables)
     except (OSError, KeyError, ValueError):
         return None
 

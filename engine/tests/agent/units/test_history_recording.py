@@ -108,4 +108,4 @@ def test_a_container_is_measured_by_its_cgroup_without_the_file_cache(tmp_path, 
     (tmp_path / "memory.stat").write_text("anon 70\npagetables 30\nfile 900\nshmem 20\n")
     assert measure_container(tmp_path) is None
     (tmp_path / "memory.current").write_text("1000\n")
-    assert measure_container(tmp_path) == (2.5, 100, 20)
+    assert measure_container(tmp_path) == (2.5, 100, 20, 30)

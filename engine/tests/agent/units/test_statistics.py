@@ -26,6 +26,7 @@ from borealis_engine.instance.sql_engine.statistics import (
     SequenceUse,
 )
 from borealis_engine.service.host.errors import StatementFailed
+from borealis_engine.service.host.usage import Usage
 
 SESSION = Culprit(kind=CulpritKind.SESSION, name="7", seconds=1.0)
 SLOT = Culprit(kind=CulpritKind.SLOT, name="cdc", position="0/1")
@@ -118,6 +119,13 @@ def sample(context):
 async def test_the_default_thresholds(sample, field, threshold, below, reason):
     assert [each.reason for each in await sample(**{field: threshold - 1})] == below
     assert [each.reason for each in await sample(**{field: threshold})] == [reason]
+
+
+@pytest.mark.parametrize(("page_tables", "reasons"), [(249, []), (250, ["PageTablesLarge"])])
+async def test_page_tables_cause_a_warning_far_below_max_connections(sample, monkeypatch, page_tables, reasons):
+    monkeypatch.setattr(sampling, "memory", lambda: 1000)
+    monkeypatch.setattr(sampling, "measure_container", lambda: Usage(cpu_s=0, private=300, page_tables=page_tables))
+    assert [each.reason for each in await sample(connections=20)] == reasons
 
 
 async def test_a_pile_up_outlasts_lock_timeouts(sample):

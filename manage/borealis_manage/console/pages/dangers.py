@@ -16,6 +16,7 @@ OF_SESSIONS: Final = (
     DangerReason.CONNECTIONS_NEAR_LIMIT,
     DangerReason.ROLE_NEAR_LIMIT,
     DangerReason.DATABASE_NEAR_LIMIT,
+    DangerReason.PAGE_TABLES_LARGE,
     DangerReason.SESSIONS_BLOCKED,
     DangerReason.STATEMENTS_TIME_OUT,
     DangerReason.LOCK_TABLE_NEARLY_FULL,

@@ -36,6 +36,7 @@ class PodRequest:
     image: str = ""  # materializer only: other pods get a new image only on the user's request
     backup: Backup | None = None  # materializer only
     log_export: LogExport | None = None  # instances only
+    huge_pages: int = 0  # bytes; instances only
     capacity: CapacityRange | None = None  # serverless instances only
 
     @property
@@ -51,6 +52,7 @@ class PodRequest:
             "image": self.image,
             "backup": self.backup and asdict(self.backup, dict_factory=_leave_out_empty),
             "logExport": self.log_export and asdict(self.log_export, dict_factory=_leave_out_empty),
+            "hugePages": self.huge_pages,
             "capacity": self.capacity and [self.capacity.least, self.capacity.most],
         }
         text = json.dumps(_leave_out_empty(parts.items()), sort_keys=True)

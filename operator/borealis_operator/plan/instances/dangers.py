@@ -27,6 +27,9 @@ _WITHOUT_CULPRIT: Final[Mapping[str, str]] = {
     DangerReason.WRAPAROUND_NEAR: _VACUUM,
     DangerReason.ROLE_NEAR_LIMIT: _RAISE_LIMIT,
     DangerReason.DATABASE_NEAR_LIMIT: _RAISE_LIMIT,
+    DangerReason.PAGE_TABLES_LARGE: (
+        "use fewer connections, or set spec.instance.hugePages: see docs/runbooks/BorealisConnectionsNearLimit.md"
+    ),
     DangerReason.HISTORY_LIST_LONG: "if it keeps growing, write less or raise spec.parameters.innodb_purge_threads",
     DangerReason.SEQUENCE_NEAR_END: "change the column to bigint: see docs/runbooks/BorealisSequenceNearEnd.md",
     DangerReason.METRIC_QUERY_FAILS: (

@@ -15,9 +15,11 @@ from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.status import Role
 
 from borealis_operator.api.failover import IN_PROGRESS, FailoverReason
+from borealis_operator.api.fields import Manifest
 from borealis_operator.api.log_export import read_log_export
 from borealis_operator.api.pods.containers import own_container, read_variable
-from borealis_operator.api.pods.pod_request import read_digest
+from borealis_operator.api.pods.huge_pages import read_huge_pages
+from borealis_operator.api.pods.pod_request import PodRequest, read_digest
 from borealis_operator.api.pods.resources import has_resources
 from borealis_operator.api.pods.scratch import has_scratch
 from borealis_operator.plan.actions import Action, Announce, Delete, Patch
@@ -173,10 +175,16 @@ def _describe_difference(facts: Facts, pod: Pod, size: Size) -> str:
     if request.is_met_by(live):
         stray = read_digest(live) and pod.name in find_strays(facts)  # one of an older release stays
         return f"it is to run on {choose_architecture(facts)}" if stray else ""
+    return _describe_change(live, request, size)
+
+
+def _describe_change(live: Manifest, request: PodRequest, size: Size) -> str:
     if not has_resources(live, request.resources):
         return f"it is to have {f'class {size.name}' if size.name else 'the resources of spec.instance'}"
     if not has_scratch(live, request.scratch):
         return f"its data directory is to be on {request.scratch}"
+    if read_huge_pages(live) != request.huge_pages:
+        return "it is to follow spec.instance.hugePages"
     if read_log_export(live) != request.log_export:
         return "it is to follow spec.audit, spec.serverLogExport and their object store"
     return "it is to have the placement, labels and annotations of spec.instance"

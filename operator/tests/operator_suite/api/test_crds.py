@@ -133,6 +133,7 @@ FULL: dict[str, Any] = {
         "resources": {"cpu": "2", "cpuLimit": "4", "memory": "4Gi"},
         **PLACEMENT,
         "scratch": {"size": "100Gi", "className": "fast"},
+        "hugePages": "2Gi",
     },
     "readerAutoscaling": {"minReaders": 2, "maxReaders": 5, "targetCPUUtilization": 70, "targetConnections": 80},
     "parameters": {},

@@ -18,6 +18,7 @@ HELD_AGE: Final = 100_000_000  # an xmin of this age is reported however briefly
 SUSPECT_S: Final = 300.0  # a younger transaction is not blamed for wraparound or the history list
 EXHAUSTED_PERCENT: Final = 98
 LOCK_TABLE_RATIO: Final = 0.8  # advisory locks are refused from 0.9 on (postgres/preload/advisory_locks.c)
+PAGE_TABLE_RATIO: Final = 0.25  # of the memory, of which the buffers take another quarter
 MOST: Final = 3  # dangers of one kind
 LONGEST: Final = 600  # characters of a message
 _TITLES: Final = {
@@ -91,6 +92,12 @@ def describe_connections(reason: DangerReason, figures: ServerFigures, group: Cl
         return _blame(reason, state, None)
     cause = f"{_name(group.culprit)} has {group.sessions}, of which {group.idle} are idle"
     return _blame(reason, f"{state}; {cause}", group.culprit if 2 * group.idle >= group.sessions else None)
+
+
+def describe_page_tables(ratio: float) -> Danger:
+    """Build the warning about page tables, which can exhaust the memory long before `max_connections` is reached."""
+    message = f"the page tables of the sessions take {int(100 * ratio)} % of the memory"
+    return _blame(DangerReason.PAGE_TABLES_LARGE, message, None)
 
 
 def describe_limit_uses(uses: Sequence[LimitUse], limits: Thresholds) -> list[Danger]:

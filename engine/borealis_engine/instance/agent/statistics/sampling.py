@@ -16,6 +16,8 @@ from borealis_engine.instance.agent.statistics.context import CollectionContext
 from borealis_engine.instance.agent.statistics.lock_queues import LockQueue, list_lock_queues
 from borealis_engine.instance.sql_engine.statistics import Culprit
 from borealis_engine.service.host.disk_space import DiskSpace
+from borealis_engine.service.host.memory import memory
+from borealis_engine.service.host.usage import measure_container
 from borealis_engine.volume.transport.tasks import STEP_S, expect_within
 
 PROBE_S: Final = 0.15  # InnoDB refreshes its list of transactions only after 0.1 s without a reader
@@ -105,6 +107,9 @@ class FigureSampler:
             yield dangers.describe_wraparound(reason, figures, database, suspect)
         if reason := dangers.judge_connections(figures, limits):
             yield dangers.describe_connections(reason, figures, await source.find_largest_group())
+        usage = measure_container()
+        if usage and (ratio := usage.page_tables / memory()) >= dangers.PAGE_TABLE_RATIO:
+            yield dangers.describe_page_tables(ratio)
         if figures.connections:
             for danger in dangers.describe_limit_uses(await source.list_limit_uses(), limits):
                 yield danger
