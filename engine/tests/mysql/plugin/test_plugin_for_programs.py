@@ -317,6 +317,20 @@ async def test_what_the_binlog_would_garble_is_refused(source):
     assert refused(in_latin1, "character set latin1")
 
 
+@pytest.mark.parametrize(
+    ("column", "setting", "cause"),
+    [
+        ("varbinary(9) default 0x5C", "sql_mode = 'NO_BACKSLASH_ESCAPES'", "a backslash"),
+        ("binary(3) default 'a'", "sql_mode = 'NO_BACKSLASH_ESCAPES'", "a backslash"),
+        ("varbinary(9) default 'é'", "names latin1", "not ASCII"),
+    ],
+)
+async def test_a_binary_default_that_the_binlog_would_garble_is_refused(source, column, setting, cause):
+    await succeed(source, f"create table t (i int key, b {column})")
+    done = await source.run(f"set {setting}", "create table kept select * from t", database="d")
+    assert refused(done[1], cause)
+
+
 async def test_the_refusals_can_be_turned_off(source, monkeypatch):
     monkeypatch.setattr(gatekeeper, "REFUSING", False)
     await succeed(

@@ -24,6 +24,7 @@ _OF_FLOAT: Final = f"a FLOAT column whose default has more than {FLOAT_DIGITS} d
 _ESCAPED: Final = re.compile(r"[\\\n\r\x00\x1a]")
 _BEYOND_UTF8MB3: Final = re.compile(r"[\U00010000-\U0010ffff]")
 _BYTES: Final = re.compile(r"0x[0-9a-f]+|0b[01]+|[xb]'.*")
+_BINARY_DEFAULT: Final = re.compile(r"0x((?:[0-9A-F]{2})*)")
 _OF_MEMBERS: Final = (
     "a member of an ENUM or a SET with a character beyond utf8mb3, such as an emoji, which the catalog shows as ?"
 )
@@ -68,11 +69,23 @@ def _list_garbled(
             yield _OF_BINARY
         if column.charset in _WIDER_CHARSETS and "?" in column.type:
             yield _OF_MEMBERS
-        texts += column.name, column.type, column.default, column.comment
+        texts += column.name, column.type, _decode_default(column), column.comment
     if not charset.startswith("utf8") and (not all(map(str.isascii, texts)) or any(_find_bytes(defining))):
         yield f"a name or a string that is not ASCII, in a session with the character set {charset}"
     if "NO_BACKSLASH_ESCAPES" in sql_mode and any(map(_ESCAPED.search, texts)):
         yield "a backslash or a line break, in a session with NO_BACKSLASH_ESCAPES"
+
+
+def _decode_default(column: SourceColumn) -> str:
+    """Return a default as mysqld logs it. The catalog shows that of a binary string in hexadecimal."""
+    if column.charset in ("", "binary") and (found := _BINARY_DEFAULT.fullmatch(column.default)):
+        padding = "\0" if _is_padded(column, found[1]) else ""
+        return bytes.fromhex(found[1]).decode("latin1") + padding
+    return column.default
+
+
+def _is_padded(column: SourceColumn, digits: str) -> bool:
+    return column.type.startswith("binary(") and column.type != f"binary({len(digits) // 2})"
 
 
 def explain_selection(garbled: str) -> str:
