@@ -21,7 +21,7 @@ from tests.stock_mysql import ask, stock_source
 
 from ..sources import SPEC, writing
 from .cascading_statements import generate_cascades
-from .outcomes import connect, list_tables, read_database, run
+from .outcomes import connect, list_tables, read_database, read_rows, run
 from .varied_statements import VariedGenerator
 
 pytestmark = [pytest.mark.engine("mysql"), pytest.mark.usefixtures("hurried"), pytest.mark.long, pytest.mark.core]
@@ -85,6 +85,8 @@ class Trial:
                 self._script.append(f"{statement}; -- {found.error}")
                 if found.error == REFUSED and any(reason in found.warnings[-1] for reason in REASONS):
                     self._tally["refused"] += 1
+                    if "with another setting of" in found.warnings[-1]:
+                        skip_used_ids(stock, session)
                     continue
                 assert found == run(stock, statement), self.describe(statement)
                 self._tally["failed on both" if found.error else "succeeded"] += 1
@@ -96,6 +98,20 @@ class Trial:
         else:
             login = {"host": instance.address, "user": SPEC.master_username, "password": SPEC.master_password}
         return connect(**login, database=database)
+
+
+def skip_used_ids(stock, session):
+    """Advance the stock server after a refusal in a trigger. Any error there leaves the statement's IDs used."""
+    counters = "select table_name, auto_increment from information_schema.tables where table_schema = database()"
+    for each in (stock, session):
+        read_rows(each, "set information_schema_stats_expiry = 0")
+    known = dict(read_rows(stock, counters))
+    for table, counter in read_rows(session, counters):
+        if int(counter or 0) > int(known[table] or 0):
+            read_rows(session, "commit")
+            read_rows(stock, f"alter table `{table.decode()}` auto_increment = {int(counter)}")
+    [(last,)] = read_rows(session, "select last_insert_id()")
+    read_rows(stock, f"do last_insert_id({int(last)})")
 
 
 async def compare_instances(trial, writer, reader):
