@@ -114,6 +114,17 @@ async def test_a_change_of_many_equal_rows_reaches_the_applier_in_parts(pods):
     assert "row by row" not in reader.log()
 
 
+@pytest.mark.core
+async def test_rows_with_a_fulltext_index_and_no_key_can_take_each_others_values(pods):
+    writer, reader = pods
+    await reader.ready(Role.READER)
+    shift = "update notes set s = concat(s, 'a')"
+    await ask(writer, SPEC, "create table notes (s text)", "insert into notes values ('aa'), ('aaa'), ('a')", shift)
+    await ask(writer, SPEC, "alter table notes add fulltext (s)", shift, f"{shift} order by s desc")
+    await require_equal(pods, SPEC)
+    assert await ask(reader, SPEC, "select s from notes where match (s) against ('aaaaa')") == [("aaaaa",)]
+
+
 async def test_a_missing_row_that_no_cascade_explains_stops_replay(pods):
     writer, reader = pods
     await reader.ready(Role.READER)

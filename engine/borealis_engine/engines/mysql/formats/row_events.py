@@ -115,14 +115,15 @@ class Rows:
         """Whether this is the last row event of its statement."""
         return bool(self.head[FLAGS_AT] & _ENDS_STATEMENT)
 
-    def list_before_images(self, columns: Sequence[ValueSize]) -> Iterator[tuple[int, bytes]]:
-        """Yield the offset of each row of an UPDATE or a DELETE, and the image by which a replica finds the row."""
+    def list_images(self, columns: Sequence[ValueSize]) -> Iterator[tuple[int, bytes, bytes]]:
+        """Yield the offset of each row of an UPDATE or a DELETE, its before image, and its after image, if any."""
         at = 0
         while at < len(self.images):
-            start, at = at, _skip_image(self.images, at, self.bitmaps[0], columns)
-            yield start, self.images[start:at]
+            start = at
+            at = middle = _skip_image(self.images, at, self.bitmaps[0], columns)
             for bitmap in self.bitmaps[1:]:
                 at = _skip_image(self.images, at, bitmap, columns)
+            yield start, self.images[start:middle], self.images[middle:at]
 
     def split(self, columns: Sequence[ValueSize]) -> Iterator[Self]:
         """Yield an event for each row."""

@@ -8,7 +8,6 @@ import asyncio
 import time
 from collections.abc import AsyncIterator, Iterator
 from contextlib import aclosing, asynccontextmanager, contextmanager, suppress
-from functools import partial
 from typing import Final
 
 from borealis_engine.contract.volume import Epoch, Lsn
@@ -24,9 +23,9 @@ from borealis_engine.engines.mysql.log.applier import Applier
 from borealis_engine.engines.mysql.log.cascades import CascadeSuppressor
 from borealis_engine.engines.mysql.log.channel import DumpChannel
 from borealis_engine.engines.mysql.log.comparison import ReplicaComparison
-from borealis_engine.engines.mysql.log.duplicates import DIVIDED, EventDivider
+from borealis_engine.engines.mysql.log.duplicates import EventDivider
 from borealis_engine.engines.mysql.log.reapplier import Reapplier
-from borealis_engine.engines.mysql.sql.keyless import has_key
+from borealis_engine.engines.mysql.sql.keyless import RowSearch, find_row_search
 from borealis_engine.engines.mysql.sql.session import Sessions
 from borealis_engine.service.host.errors import InstanceError, ServerDied
 from borealis_engine.volume.client.errors import LogGone
@@ -74,7 +73,9 @@ class BinlogFeed:
         self._head: bytearray | None = None  # the start of the current record, until it is forwarded
         self._last: Gtid | None = None  # the last transaction sent on this channel
         self._unmarked: Gtid | None = None  # the last complete transaction, until it is recorded in `Marks`
-        self._divider: EventDivider | None = None  # of the current transaction, if it is large
+        self._divider = EventDivider(self._find_search)  # of the current transaction
+        self._searches = dict[tuple[str, str], RowSearch]()  # of the tables that were changed since `_defined`
+        self._defined = start  # the end of the last transaction with a statement, such as DDL
         self._cascades = None if version.startswith("8.") else CascadeSuppressor()
         self._files = 0  # count of source binlog files announced to mysqld
         self._statements = 0  # count of transactions that contain statements, such as DDL
@@ -250,8 +251,19 @@ class BinlogFeed:
             self._begin(parse_gtid(events), channel)
         if self._cascades:
             events = memoryview(self._cascades.transform(events))
-        channel.add(await self._divider.divide(events) if self._divider else events)
-        self._unmarked = self._unmarked if part.end is None else self._last
+        channel.add(await self._divider.divide(events))
+        if part.end is not None:
+            self._unmarked = self._last
+            if self._last and self._last.has_statement:
+                self._defined = part.end
+                self._searches.clear()
+
+    async def _find_search(self, database: str, table: str) -> RowSearch:
+        if self.applier.marks.applied < self._defined:  # rare, since the feed waits at the proof of a definition
+            return RowSearch.UNKNOWN
+        if (database, table) not in self._searches:
+            self._searches[database, table] = await find_row_search(self._sessions, database, table)
+        return self._searches[database, table]
 
     def _begin(self, gtid: Gtid, channel: DumpChannel) -> None:
         """Begin sending a transaction to mysqld.
@@ -261,7 +273,7 @@ class BinlogFeed:
         """
         last, self._last = self._last, gtid
         self._head = None
-        self._divider = EventDivider(partial(has_key, self._sessions)) if gtid.size >= DIVIDED.start else None
+        self._divider = EventDivider(self._find_search)
         self._statements += gtid.has_statement
         if last is None or (gtid.server, gtid.sequence) != (last.server, last.sequence + 1):
             self._files += 1

@@ -4,6 +4,7 @@ import asyncio
 import logging
 import time
 from collections.abc import Callable
+from enum import Enum, auto
 from typing import Final
 
 from borealis_engine.engines.mysql.sql.session import Session, Sessions
@@ -21,6 +22,29 @@ _KEYLESS: Final = f"""
     group by table_schema, table_name having not sum(column_key = 'PRI')
     order by table_schema, table_name limit {NAMED}
 """
+_FULLTEXT: Final = """
+    select 1 from information_schema.statistics where table_schema = %s and table_name = %s and index_type = 'FULLTEXT'
+"""
+
+
+class RowSearch(Enum):
+    """How the applier finds the rows of a table."""
+
+    KEY = auto()
+    HASH = auto()
+    HASH_WITH_FULLTEXT = auto()
+    UNKNOWN = auto()
+
+
+async def find_row_search(sessions: Sessions, database: str, table: str) -> RowSearch:
+    """Return how the applier finds the rows of a table, by its present definition."""
+    try:
+        if await has_key(sessions, database, table):
+            return RowSearch.KEY
+        return RowSearch.HASH_WITH_FULLTEXT if await sessions.rows(_FULLTEXT, (database, table)) else RowSearch.HASH
+    except (ServerDied, StatementFailed) as error:
+        log.warning("could not read the indexes of %s.%s, so its replay may be slower: %s", database, table, error)
+        return RowSearch.UNKNOWN
 
 
 async def has_key(sessions: Sessions | Session, database: str, table: str) -> bool:
