@@ -40,9 +40,8 @@ def measure_sustained(run: Run) -> Results:
     bench = Sysbench.find(run.scratch, ROWS_OF_A_SCALE * sustained.choose_scale(run, 1.6))
     load = partial(bench.measure, seconds=sustained.LONGER * run.size.seconds)
     with production(run, iops=sustained.IOPS) as setting, _deploy(run, setting, bench) as (cluster, peer):
-        setting.bound_storage(cluster, sustained.STORAGE_MEMORY)
-        with setting.limited():
-            return _compare(run, "sustained.mysql", cluster, peer, partial(sustained.take_lasting_turn, setting, load))
+        sides = Side.of(cluster, await_replay), peer
+        return sustained.compare_lasting(run, setting, "sustained.mysql", sides, load=load, bound=without_durability)
 
 
 @contextmanager

@@ -13,7 +13,7 @@ from benchmarks.parts.production import deploy
 from benchmarks.pgbench import TPCB
 from benchmarks.pinning import pinned
 from benchmarks.production.setting import MEMORY, Setting, production
-from benchmarks.rounds import Results, Turn
+from benchmarks.rounds import Bound, Results, Turn
 from benchmarks.run import Run
 from benchmarks.settling import await_materializer
 from benchmarks.sides import D, LoadResult, Side
@@ -50,7 +50,30 @@ def measure_huge(run: Run) -> Results:
     return _measure(run, "sustained.huge", scale, TPCB, clients=16)
 
 
-def take_lasting_turn(setting: Setting, load: Callable[[D], LoadResult], side: Side[D]) -> Turn:
+def compare_lasting(
+    run: Run,
+    setting: Setting,
+    key: str,
+    sides: tuple[Side[D], Side[D]],
+    *,
+    load: Callable[[D], LoadResult],
+    bound: Bound[Side[D]],
+) -> Results:
+    """Fill the caches of both sides before the disks are limited, which is faster, and then compare the sides."""
+
+    def warm() -> None:
+        for side in sides:
+            load(side.writer)
+            side.catch_up()
+        setting.sync_disks()
+
+    assert sides[0].cluster is not None
+    setting.bound_storage(sides[0].cluster, STORAGE_MEMORY)
+    with setting.limited(warm), pinned(*sides):
+        return run.compare(key, *sides, partial(_take_turn, setting, load), bound=bound)
+
+
+def _take_turn(setting: Setting, load: Callable[[D], LoadResult], side: Side[D]) -> Turn:
     """Run a load, and return its commits for each second until no work is left, and their costs."""
     meter = Meter({**dict.fromkeys(side.pids, "rest"), side.pids[0]: "writer"})
     busiest = setting.watch()
@@ -76,7 +99,5 @@ def choose_scale(run: Run, times_memory: float) -> int:
 def _measure(run: Run, key: str, scale: int, script: Sequence[str], *, clients: int) -> Results:
     fill = partial(accounts.load, run.bench, scale=scale)
     load = partial(run.bench.measure, clients=clients, seconds=LONGER * run.size.seconds, script=script)
-    with production(run, iops=IOPS) as setting, deploy(run, setting, fill, CHECKPOINTS) as sides, pinned(*sides):
-        assert sides[0].cluster is not None
-        setting.bound_storage(sides[0].cluster, STORAGE_MEMORY)
-        return setting.compare(key, sides, partial(take_lasting_turn, setting, load), stock.without_durability)
+    with production(run, iops=IOPS) as setting, deploy(run, setting, fill, CHECKPOINTS) as sides:
+        return compare_lasting(run, setting, key, sides, load=load, bound=stock.without_durability)

@@ -75,12 +75,13 @@ class Setting:
             group.limit(size)
 
     @contextmanager
-    def limited(self) -> Iterator[None]:
-        """Limit all disks during the block, which begins with an empty page cache."""
+    def limited(self, warm: Callable[[], None] = lambda: None) -> Iterator[None]:
+        """Limit all disks during the block. It begins with a page cache that has only what `warm` has used."""
         mounted = [disk for disk in self.disks.values() if disk.path.is_mount()]
         for disk in mounted:
             disk.evict()  # a page that another group has cached would not count for its server
             disk.bound_dirty_pages(DIRTY)
+        warm()
         with budget.limiting(mounted, self._iops):
             yield
 
