@@ -108,9 +108,11 @@ test-nightly: guests  ## outside suites, soaks and the other major versions; wit
 coverage: export COVERAGE_FILE := $(CURDIR)/.stamps/coverage/data
 coverage: setup  ## the share of each package's lines that the gate executes outside kind, in all processes (ONLY=pattern)
 	$(BIN)/coverage erase
-	-COVERAGE_PROCESS_START="$(CURDIR)/pyproject.toml" BOREALIS_DEADLINE_SCALE=3 $(MAKE) --no-print-directory gate ONLY='$(or $(ONLY),^(?!e2e))'
-	$(BIN)/coverage combine --quiet
-	@for package in engine local manage operator; do echo "$$package: $$($(BIN)/coverage report --include="$$package/*" --format=total) %"; done
+	@COVERAGE_PROCESS_START="$(CURDIR)/pyproject.toml" BOREALIS_DEADLINE_SCALE=3 $(MAKE) --no-print-directory gate ONLY='$(or $(ONLY),^(?!e2e))'; \
+	status=$$?; \
+	$(BIN)/coverage combine --quiet || exit; \
+	for package in engine local manage operator; do echo "$$package: $$($(BIN)/coverage report --include="$$package/*" --format=total) %"; done; \
+	exit $$status
 
 test-programs:
 	tools/prepare postgres

@@ -25,6 +25,7 @@ from borealis_local.node.logs import LogPosition, open_log
 
 SHIM = Path(shim.__file__)
 SCRIPTS: Final = Path(sys.executable).parent
+COVERAGE: Final = ("COVERAGE_PROCESS_START", "COVERAGE_FILE")  # the variables of `make coverage`
 # The programs that are forked and not executed, each with the modules that the fork server imports for it
 FORKED: Final = {
     SCRIPTS / "borealis-storage": "borealis_engine.main.storage",
@@ -189,7 +190,7 @@ async def _read_exit_code(answers: asyncio.StreamReader, orders: asyncio.StreamW
 def base_environment(environ: Mapping[str, str]) -> dict[str, str]:
     """Return the variables that every container gets; the folder of this Python's scripts comes first in PATH."""
     kept = ("PATH", "HOME", "LANG", "LC_ALL", "TZ", "TMPDIR", "USER", "LOGNAME", "PG_BIN", "MYSQL_BIN", "SSL_CERT_FILE")
-    env = {k: environ[k] for k in (*kept, ENV_PGBOUNCER_BIN) if k in environ}
+    env = {k: environ[k] for k in (*kept, ENV_PGBOUNCER_BIN, *COVERAGE) if k in environ}
     return {**env, "PATH": os.pathsep.join([str(SCRIPTS), env.get("PATH", os.defpath)]), "PYTHONUNBUFFERED": "1"}
 
 
