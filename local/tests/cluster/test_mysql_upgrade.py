@@ -11,18 +11,9 @@ import pytest
 from borealis_local.local_cluster import LocalCluster
 from borealis_manage.operations.clusters import cluster_path
 
+from .binlog_consumers import EXECUTED, check_binlog, render_consumer
 from .upgrading import follow
-from .upgrading_mysql import (
-    EXECUTED,
-    UNDO,
-    UPGRADE,
-    check_application,
-    check_binlog,
-    read_content,
-    read_series,
-    render_consumer,
-    run_application,
-)
+from .upgrading_mysql import UNDO, UPGRADE, check_application, read_content, read_series, run_application
 
 pytestmark = [pytest.mark.cluster, pytest.mark.mysql, pytest.mark.slow, pytest.mark.nightly]
 NOTES = {"8.4": ["before"], "9.7": ["before", "later"]}
@@ -122,7 +113,7 @@ def test_the_undo_keeps_later_commits_in_a_snapshot(local: LocalCluster, content
     check_state(local, "8.4")
     assert read_content(local) == content
     check_application(local)
-    consumer = subprocess.run(render_consumer(local, GTIDS["9.7"]), capture_output=True, timeout=60, check=False)
+    consumer = subprocess.run(render_consumer(local.uri(), GTIDS["9.7"]), capture_output=True, timeout=60, check=False)
     assert b"purged required binary logs" in consumer.stderr
     [snapshot] = [name for name in local.names("snapshots") if "undone" in name]
     local.borealis("clone", "shop", "salvage", "--snapshot", snapshot, "--dev")

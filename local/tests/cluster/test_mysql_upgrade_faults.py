@@ -7,17 +7,9 @@ from pathlib import Path
 import pytest
 from borealis_local.local_cluster import LocalCluster
 
+from .binlog_consumers import EXECUTED, check_binlog
 from .upgrading import OPERATOR, follow, kill
-from .upgrading_mysql import (
-    EXECUTED,
-    UNDO,
-    UPGRADE,
-    check_application,
-    check_binlog,
-    read_content,
-    read_series,
-    run_application,
-)
+from .upgrading_mysql import UNDO, UPGRADE, check_application, read_content, read_series, run_application
 
 pytestmark = [pytest.mark.cluster, pytest.mark.mysql, pytest.mark.slow, pytest.mark.nightly]
 ROWS = "select count(*) from borealis_ledger"

@@ -11,8 +11,9 @@ from borealis_local.local_cluster import LocalCluster
 
 from tests.stock_mysql import ask, connect
 
+from .binlog_consumers import EXECUTED, list_gtids, render_consumer
 from .upgrading import begin, follow, refuse
-from .upgrading_mysql import EXECUTED, UPGRADE, list_gtids, read_series, render_consumer, run_application
+from .upgrading_mysql import UPGRADE, read_series, run_application
 
 pytestmark = [pytest.mark.cluster, pytest.mark.mysql, pytest.mark.slow, pytest.mark.nightly]
 BLOCKERS = """
@@ -83,7 +84,7 @@ def test_the_rehearsal_starts_with_the_parameters(local: LocalCluster) -> None:
 @contextmanager
 def lagging_consumer(local: LocalCluster, known: str) -> Iterator[tuple[subprocess.Popen, Callable[[], None]]]:
     """Yield a consumer, and a function that stops it and commits two transactions, for which a cut-over waits."""
-    command = render_consumer(local, known, "--stop-never", "--base64-output=decode-rows")
+    command = render_consumer(local.uri(), known, "--stop-never", "--base64-output=decode-rows")
     with (
         (local.scratch / "consumed").open("wb") as output,
         subprocess.Popen(command, stdout=output) as consumer,

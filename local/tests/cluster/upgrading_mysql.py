@@ -1,7 +1,6 @@
 """What the tests of MySQL's major upgrade share: a cluster with an application, and consumers of its binlog."""
 
 import os
-import re
 import subprocess
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -18,7 +17,6 @@ from tests.stock_mysql import FILL, SHOP, ask
 
 UPGRADE = ("upgrade", "shop", "--to", "9.7")
 UNDO = ("upgrade", "shop", "--undo")
-EXECUTED = "select @@global.gtid_executed"
 APPLICATION = """
     create table notes (note varchar(20) primary key); insert into notes values ('before');
     create table articles (id int auto_increment primary key, body text, tags json, digest char(32),
@@ -90,26 +88,3 @@ def check_application(local: LocalCluster) -> None:
     ticks = local.ask("select n from ticks")
     local.until(lambda: local.ask("select n from ticks") > ticks, "the enabled event does not run")
     assert "before" in local.ask("select note from notes"), "the disabled event has run"
-
-
-def render_consumer(local: LocalCluster, known: str, *options: str) -> list[str]:
-    """Return the command that reads the writer's binlog after the GTIDs `known`."""
-    uri = parse_mysql_uri(local.uri())
-    login = [f"--host={uri.host}", f"--port={uri.port}", f"--user={uri.user}", f"--password={uri.password}"]
-    source = ["--read-from-remote-source=BINLOG-DUMP-GTIDS", f"--exclude-gtids={known}", "--to-last-log"]
-    program = str(find_programs("mysql-9.7") / "mysqlbinlog")
-    return [program, "--no-defaults", *login, *source, "--verify-binlog-checksum", *options, ""]
-
-
-def list_gtids(output: bytes) -> list[str]:
-    return re.findall(r"GTID_NEXT= '([-0-9a-f]+:\d+)'", output.decode(errors="replace"))
-
-
-def check_binlog(local: LocalCluster, known: str) -> None:
-    """Check that a consumer gets each transaction after the GTIDs `known` exactly once."""
-    [executed] = local.ask(EXECUTED)
-    done = subprocess.run(render_consumer(local, known), capture_output=True, timeout=120, check=False)
-    assert done.returncode == 0, done.stderr
-    received = list_gtids(done.stdout)
-    assert len(received) == len(set(received))
-    assert local.ask(f"select gtid_subtract('{executed}', '{known},{','.join(received)}')") == [""]

@@ -1,16 +1,13 @@
 """Readers, endpoints, failovers and the proxy."""
 
-import re
-import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
 import pytest
-from borealis_engine.testing.programs import find_programs
 from borealis_local.sessions import ask
-from borealis_manage.mysql_uri import parse_mysql_uri
 
+from ..cluster.binlog_consumers import check_binlog
 from ..cluster.upgrading import allow_replication, consuming
 from .tour import accepts, await_condition
 
@@ -54,7 +51,9 @@ def test_failover_with_change_data_capture(tour, shop):
         tour.await_commit()
         tour.kill_writer()
         tour.settle()
-        check_binlog(shop, known)
+        for reader in (False, True):
+            assert check_binlog(shop, known, reader=reader, client="mysql")
+            assert shop.ask("select @@binlog_expire_logs_seconds", reader=reader) == [3600]
     else:
         allow_replication(shop)
         with consuming(shop):
@@ -64,21 +63,6 @@ def test_failover_with_change_data_capture(tour, shop):
     last = shop.status()["lastFailover"]
     assert (last["reason"], last["oldWriter"]) == ("writer-lost", old)
     assert last["newWriter"] != old
-
-
-def check_binlog(shop, known):
-    """Require each transaction after the GTIDs `known` once, from the writer and from the restarted instance."""
-    for reader in (False, True):
-        [executed] = shop.ask("select @@gtid_executed", reader=reader)
-        uri = parse_mysql_uri(shop.uri(reader=reader))
-        login = [f"--host={uri.host}", f"--port={uri.port}", f"--user={uri.user}", f"--password={uri.password}"]
-        source = ["--read-from-remote-source=BINLOG-DUMP-GTIDS", f"--exclude-gtids={known}", "--to-last-log", ""]
-        command = [find_programs("mysql") / "mysqlbinlog", "--no-defaults", *login, *source]
-        output = subprocess.check_output(command, timeout=90, text=True, errors="replace")
-        received = re.findall(r"GTID_NEXT= '([-0-9a-f]+:\d+)'", output)
-        assert len(received) == len(set(received)) > 0
-        assert shop.ask(f"select gtid_subtract('{executed}', '{known},{','.join(received)}')") == [""]
-        assert shop.ask("select @@binlog_expire_logs_seconds", reader=reader) == [3600]
 
 
 @pytest.mark.engine("postgresql")
