@@ -1,4 +1,4 @@
-"""A clone is taken under load, and a dropped table comes back in place."""
+"""A clone is taken, and a dropped table is restored, both under load."""
 
 import json
 from collections.abc import Iterator

@@ -20,7 +20,6 @@ from borealis_engine.service.host.process import STOP_GRACE_S, Launcher, ServerP
 LAUNCHER: Final = Launcher(halt=signal.SIGQUIT, shut_down=signal.SIGINT, hidden=("PG",))
 START_S: Final = 60.0  # seconds without progress after which a PostgreSQL that accepts no session counts as dead
 LOOK_S: Final = 0.02  # polling interval in seconds during a trial start
-# A quarter of the memory is for buffers, a quarter for other shared memory, the rest for sessions and files
 _IPC_RMID: Final = 0
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
 

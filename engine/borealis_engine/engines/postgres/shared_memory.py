@@ -13,6 +13,7 @@ from borealis_engine.service.host.account import Account
 from borealis_engine.service.host.memory import memory
 
 log = logging.getLogger(__name__)
+# A quarter of the memory is for buffers, a quarter for other shared memory, the rest for sessions and files
 MEMORY_SHARE: Final = 4
 MEMINFO: Final = Path("/proc/meminfo")
 POSIX_FOLDER: Final = Path("/dev/shm")
