@@ -5,7 +5,7 @@ for the audit log. The C code forwards these to the agent; the rules are in Pyth
 programs run without administrator privileges. Each source file may import only the files listed after the next `>`:
 
     C:      plugin > statements | rewrites | logins | conversions > writes > questions | privileges
-            > adjustments | session > innodb | channel | words > server > mysqld
+            > adjustments | session > innodb | histograms | channel | words > server > mysqld
     Python: host > gatekeeper | collector | tokens > vetting | edits > row_order | selections | transactions
             > present | refusals | keys | grants | logged_text | records
             > definitions | questions | commands | passwords > lexer | frames

@@ -54,6 +54,7 @@ class Duty(IntFlag):
     LISTS_THREADS = 4096  # relabel the applier's threads
     QUOTED = 8192  # mysqld may log its own rendering of the statement, which must quote all names
     RENDERED = 16384  # that rendering is in UTF-8, so refuse text beyond ASCII in another character set
+    STORES_HISTOGRAMS = 32768  # the applier must store them although the server is read-only: see histograms.h
 
 
 def name_command(command: str) -> str:
@@ -87,6 +88,7 @@ def plan_duties(rules: AuditRules | None) -> dict[str, Duty]:
         duties[command] |= Duty.RENDERED
     for command in SAVEPOINTS:
         duties[command] |= Duty.LOGS_SETTINGS
+    duties["analyze"] |= Duty.STORES_HISTOGRAMS
     duties["update_multi"] |= Duty.WRITES_JOINED
     duties["show_processlist"] |= Duty.LISTS_THREADS
     duties["alter_table"] |= Duty.ADJUSTED

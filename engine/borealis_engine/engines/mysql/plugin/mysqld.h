@@ -212,6 +212,9 @@ OPTIONAL bool mysqld_lacks_access(struct thread *, unsigned privileges, const ch
     __asm__("_Z12check_accessP3THDjPKcPjP19GRANT_INTERNAL_INFObb");
 OPTIONAL int mysqld_socket(struct thread *) __asm__("_Z10thd_get_fdP3THD");
 OPTIONAL bool mysqld_in_transaction(const struct thread *) __asm__("_Z36thd_in_active_multi_stmt_transactionPK3THD");
+OPTIONAL extern char mysqld_globals[] __asm__("global_system_variables");
+OPTIONAL extern _Atomic bool mysqld_read_only __asm__("read_only");
+OPTIONAL extern _Atomic bool mysqld_refuses_writes __asm__("opt_readonly");
 OPTIONAL extern unsigned mysqld_connections __asm__("_ZN26Connection_handler_manager16connection_countE");
 OPTIONAL extern bool mysqld_is_replica __asm__("opt_super_readonly");
 OPTIONAL extern unsigned long mysqld_max_connections __asm__("max_connections");

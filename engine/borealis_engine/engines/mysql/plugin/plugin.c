@@ -2,6 +2,7 @@
 #include "adjustments.h"
 #include "boundaries.h"
 #include "conversions.h"
+#include "histograms.h"
 #include "innodb.h"
 #include "logins.h"
 #include "privileges.h"
@@ -32,6 +33,7 @@ static struct plugin_variable *aurora_variables[] = {
 static int start(void *plugin __attribute__((unused))) {
   configure_logins();
   configure_statements();
+  find_read_only();
   return !(*setting("BOREALIS_PLUGIN_DUTIES") && find_services() && find_variables() && open_channels() &&
            redeclare_innodb_variables(&is_reader));
 }

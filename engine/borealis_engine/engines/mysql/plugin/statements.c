@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "adjustments.h"
+#include "histograms.h"
 #include "privileges.h"
 #include "questions.h"
 #include "rewrites.h"
@@ -18,7 +19,7 @@ enum { VETTED = 1, VETTED_IF_PERMANENT = 2, VETTED_IF_SETTING = 4 };
 enum { RECORDED = 8, RECORDED_FOR_ROLES = 16, RECORDED_IF_READING = 32 };
 enum { UNRESTRICTED = 64, ADJUSTED = 128, UNLOGGED_ON_READER = 256 };
 enum { DEFINES = 512, LOGS_SETTINGS = 1024, WRITES_JOINED = 2048, LISTS_THREADS = 4096, QUOTED = 8192, RENDERED = 16384 };
-enum { KNOWN = 32768 };
+enum { STORES_HISTOGRAMS = 32768, KNOWN = 65536 };
 enum { LONGEST_RECORDED = 256 << 10 };
 
 static const char *duty_list;            /* a line "name=duties" for each command, and "*" for all others */
@@ -173,9 +174,13 @@ int on_statement(struct thread *thread, const struct statement_event *event) {
   if (event->step != BEGINS_NESTED) note_statement_boundary();
   if (!begins) {
     hang_up();
+    forbid_histograms();
     restore_session(thread, duties & ADJUSTED);
   }
-  if (begins && !session.logged_in && mysqld_is_applier(thread)) adjust_applier(thread, event->query);
+  if (begins && !session.logged_in && mysqld_is_applier(thread)) {
+    adjust_applier(thread, event->query);
+    if (duties & STORES_HISTOGRAMS) allow_histograms();
+  }
   if (event->step == ENDED && session.logged_in && !session.of_agent) count_outcome(thread, event);
   if (!(duties || vetted) || (!session.logged_in && is_servers_own(thread))) return 0;
   if (begins) return begin(thread, event, duties, vetted && !session.of_agent);
