@@ -22,6 +22,7 @@ POLL_S: Final = 0.002
 IDLE_CPU_S: Final = 0.045  # CPU seconds per second up to which mysqld counts as idle
 _ERROR: Final = re.compile(r"\[ERROR\] \[MY-\d+\] \[\w+\] (?!Aborting)(.*)")
 _CRASH: Final = re.compile(r"(?:Assertion failure|\[FATAL\]|mysqld got signal).*")
+_ADDRESS: Final = re.compile(r" thread \d+|0x[0-9a-f]{8,}")
 _PASSWORD: Final = re.compile(r"(?i)(\bIDENTIFIED\b|\bSET PASSWORD\b).*")  # the applier logs a statement that fails
 
 
@@ -43,6 +44,11 @@ def find_crash(text: str) -> str:
     """Return the first message about a crash in a part of mysqld's log; empty if there is none."""
     found = _CRASH.search(text)
     return found[0] if found else ""
+
+
+def generalize_crash(report: str) -> str:
+    """Return a message about a crash without the addresses that differ between two processes."""
+    return _ADDRESS.sub("", report)
 
 
 def find_complaint(text: str) -> str:

@@ -36,7 +36,14 @@ from borealis_engine.engines.mysql.log.reapplier import Reapplier
 from borealis_engine.engines.mysql.log.replay import observe_replay
 from borealis_engine.engines.mysql.log.still import WITHOUT_REDO, quiesced
 from borealis_engine.engines.mysql.log.throttle import tell_backlog
-from borealis_engine.engines.mysql.mysqld import Mysqld, find_complaint, find_crash, find_errors, render_command
+from borealis_engine.engines.mysql.mysqld import (
+    Mysqld,
+    find_complaint,
+    find_crash,
+    find_errors,
+    generalize_crash,
+    render_command,
+)
 from borealis_engine.engines.mysql.plugin.host import ClusterTerms, PluginHost
 from borealis_engine.engines.mysql.rules import MysqlRules
 from borealis_engine.engines.mysql.server_uuid import choose_uuid, write_uuid
@@ -107,7 +114,6 @@ class MysqlServer:
         self.fence: PageFence | None = None  # each mysqld lays its pages out differently
         self.damage = DamageReports()
         self.stale_plan = asyncio.Event()  # never set: MySQL prepares a statement again by itself
-        self.replay_failure = ""  # always empty: a failing transaction does not terminate mysqld
         self.crash_report = ""
         self._folder = setup.run / "mysql"  # its sockets; the run directory may be a volume that all can enter
         self.sessions = sessions = Sessions(self._folder / "sql")
@@ -141,6 +147,14 @@ class MysqlServer:
     def promotion(self) -> MysqlPromotion:
         """Return the object that promotes this server, or raise ServerDied if mysqld was not started."""
         return self._require_started()[2]
+
+    @property
+    def replay_failure(self) -> str:
+        """Describe a crash of mysqld while it had transactions to apply. Its report does not name the transaction."""
+        marks = self.feed.applier.marks
+        if not self.crash_report or marks.applied == marks.sent:
+            return ""
+        return f"MySQL has crashed during replay: {generalize_crash(self.crash_report)}"
 
     @property
     def configuration(self) -> ServerConfiguration:
