@@ -2,7 +2,7 @@
 
 import os
 import secrets
-from contextlib import aclosing
+from contextlib import AbstractAsyncContextManager, aclosing
 from pathlib import Path
 
 from borealis_engine.contract import names
@@ -25,9 +25,14 @@ from psycopg import AsyncConnection
 from .sources import SPEC
 
 
+def open_sessions(agent: Agent) -> AbstractAsyncContextManager[Sessions]:
+    """Return sessions of Borealis's superuser on an instance of MySQL."""
+    return aclosing(Sessions(agent.directory / f"run-{agent.number}" / "mysql" / "sql"))
+
+
 async def run_unlogged(writer: Agent, statement: str) -> None:
     """Run a statement on a writer of MySQL as Borealis's superuser, whose sessions write no binlog."""
-    async with aclosing(Sessions(writer.directory / f"run-{writer.number}" / "mysql" / "sql")) as sessions:
+    async with open_sessions(writer) as sessions:
         await sessions.rows(statement)
 
 

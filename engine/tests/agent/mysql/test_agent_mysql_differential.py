@@ -21,6 +21,7 @@ from tests.stock_mysql import ask, stock_source
 
 from ..sources import SPEC, writing
 from .cascading_statements import generate_cascades
+from .keyless_statements import generate_keyless
 from .outcomes import connect, list_tables, read_database, read_rows, run
 from .varied_statements import VariedGenerator
 
@@ -159,14 +160,17 @@ async def test_the_writer_its_reader_and_the_next_writer_answer_as_stock_mysql(f
     assert tally["succeeded"] > max(tally["failed on both"], 10 * tally["refused"]) > 0
 
 
-async def test_cascades_reach_the_same_rows_as_on_stock_mysql(folder, stock):
+@pytest.mark.parametrize(
+    ("generator", "seeds"), [(generate_cascades, 8), (generate_keyless, 1)], ids=["cascades", "keyless"]
+)
+async def test_a_reader_changes_the_same_rows_as_stock_mysql(folder, stock, generator, seeds):
     tally = Counter()
     async with writing(StorageNodes(folder, cluster="shop", lease_s=6.0)) as writer:
         reader = Agent(writer.nodes, folder, 1)
         try:
             await reader.start()
-            for seed in range(FIRST_SEED, FIRST_SEED + 8 + int(MINUTES)):
-                trial = Trial(seed, stock, tally, generate_cascades)
+            for seed in range(FIRST_SEED, FIRST_SEED + seeds + int(MINUTES)):
+                trial = Trial(seed, stock, tally, generator)
                 await asyncio.to_thread(trial.run_outside, writer, "create")
                 await asyncio.to_thread(trial.run_batch, writer)
                 await compare_instances(trial, writer, reader)

@@ -10,12 +10,14 @@ from borealis_engine.contract.status import BacktrackStage, Leniency, Role
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import Agent, ask
 from borealis_engine.testing.forked import ENV_CONSTANTS
+from borealis_engine.testing.waiting import eventually
 
 from tests.mysql_examples import HIDE_LOCKS
 
+from ..conftest import HURRIED
 from ..sources import SPEC, Backup, restore_rows, writing
 from ..tables import read_numbers, require_equal
-from ..unreplayable import backtrack_alone, resync, run_unlogged
+from ..unreplayable import backtrack_alone, open_sessions, resync, run_unlogged
 
 pytestmark = [pytest.mark.engine("mysql"), pytest.mark.usefixtures("hurried"), pytest.mark.long]
 EVERY_TYPE = """
@@ -79,6 +81,11 @@ async def pods(folder):
             await reader.kill()
 
 
+async def list_relayed_events(reader):
+    last = max(reader.directory.glob(f"data-{reader.number}/*/relay.0*")).name
+    return [kind for _, _, kind, *_ in await ask(reader, SPEC, f"show relaylog events in '{last}'")]
+
+
 async def test_replay_goes_on_by_itself_where_each_row_has_the_outcome_of_the_writer(pods, folder):
     writer, reader = pods
     backup = Backup(pods[0].nodes, folder)
@@ -108,10 +115,19 @@ async def test_a_change_of_many_equal_rows_reaches_the_applier_in_parts(pods):
     await ask(writer, SPEC, f"create table equal select i % 3 a from {writer.dialect.series(1, 20000)}")
     await ask(writer, SPEC, "update equal set a = a + 1", "delete from equal where a < 3")
     await require_equal(pods, SPEC)
-    last = max(reader.directory.glob(f"data-{reader.number}/*/relay.0*")).name
-    kinds = [kind for _, _, kind, *_ in await ask(reader, SPEC, f"show relaylog events in '{last}'")]
+    kinds = await list_relayed_events(reader)
     assert min(kinds.count("Update_rows"), kinds.count("Delete_rows")) > 5
     assert "row by row" not in reader.log()
+
+
+async def test_rows_that_take_each_others_numbers_and_keep_their_texts_stay_in_one_event(pods):
+    writer, reader = pods
+    await reader.ready(Role.READER)
+    await ask(writer, SPEC, "create table ranks (n int, s text)")
+    await ask(writer, SPEC, f"insert into ranks select i, 'same' from {writer.dialect.series(1, 500)}")
+    await ask(writer, SPEC, "update ranks set n = n + 1")
+    await require_equal(pods, SPEC)
+    assert (await list_relayed_events(reader)).count("Update_rows") == 1
 
 
 @pytest.mark.core
@@ -123,6 +139,72 @@ async def test_rows_with_a_fulltext_index_and_no_key_can_take_each_others_values
     await ask(writer, SPEC, "alter table notes add fulltext (s)", shift, f"{shift} order by s desc")
     await require_equal(pods, SPEC)
     assert await ask(reader, SPEC, "select s from notes where match (s) against ('aaaaa')") == [("aaaaa",)]
+
+
+async def test_rows_without_a_key_can_have_equal_documents_in_different_bytes(pods):
+    """An update in place leaves a gap in a JSON document. The last transaction is applied row by row."""
+    writer, reader = pods
+    await reader.ready(Role.READER)
+    fill = """insert into notes values ('{"a": 1, "b": 2}', 'apple'), ('{"a": 1}', 'berry')"""
+    shift = "update notes set j = json_remove(j, '$.b'), s = if(s = 'apple', 'berry', 'cherry')"
+    await ask(writer, SPEC, "create table notes (j json, s text, fulltext (s))")
+    for change in (
+        shift,
+        "update notes set j = if(s = 'apple', json_remove(j, '$.b'), '[]'), s = 'berry'",
+        "update notes set s = if(s = 'apple', 'berry', s), j = json_remove(j, '$.b')",
+    ):
+        await ask(writer, SPEC, fill, change, "delete from notes")
+    await ask(writer, SPEC, fill, "update notes set s = 'apple'")
+    await ask(writer, SPEC, "update notes set s = if(j->'$.b', s, 'berry'), j = json_remove(j, '$.b')")
+    *stock, failing = PROVABLE[3]
+    await ask(writer, SPEC, *stock, "delete from notes", fill, "begin", failing, shift, "commit")
+    await require_equal(pods, SPEC)
+    assert await ask(reader, SPEC, "select s from notes where match (s) against ('cherry')") == [("cherry",)]
+    assert reader.log().count("was applied row by row") == 1
+    assert "Assertion failure" not in reader.log()
+
+
+async def test_a_transaction_that_crashes_the_applier_stops_replay_until_a_resynchronization(pods):
+    writer, reader = pods
+    await reader.kill()
+    await reader.start({ENV_CONSTANTS: json.dumps(HURRIED | {"engines.mysql.log.duplicates.HUGE": 0})})
+    await reader.ready(Role.READER)
+    await ask(writer, SPEC, "create table notes (s text, fulltext (s))", "insert into notes values ('aaa'), ('aaaa')")
+    await ask(writer, SPEC, "update notes set s = concat(s, 'a')")
+    stopped = await reader.until(lambda status: status.stranded)
+    assert "MySQL has crashed during replay: Assertion failure: fts0fts.cc" in stopped.replay_error
+    await resync(writer, stopped.replay_lsn)
+    await require_equal(pods, SPEC)
+    assert not (await reader.status()).replay_error
+
+
+@pytest.mark.core
+async def test_histograms_reach_a_reader_that_stays_read_only_and_outlive_the_writer(pods):
+    writer, reader = pods
+    await reader.ready(Role.READER)
+    histograms = "select column_name, histogram->>'$.buckets' from information_schema.column_statistics order by 1"
+    await ask(writer, SPEC, "create table skewed (a int, b int, c int)", "insert into skewed values (1, 1, 1)")
+    await ask(writer, SPEC, "analyze table skewed update histogram on a, b", "analyze table skewed drop histogram on b")
+    await ask(writer, SPEC, "analyze table skewed update histogram on c auto update")
+    await require_equal(pods, SPEC)
+    await ask(writer, SPEC, "insert into skewed values (2, 2, 2)")
+    await require_equal(pods, SPEC)
+    async with open_sessions(reader) as sessions, sessions.open_once() as blocker:
+        await blocker.rows("lock instance for backup")
+        await ask(writer, SPEC, "analyze table skewed")
+        waiting = "select 1 from performance_schema.threads where processlist_state = 'Waiting for backup lock'"
+        await eventually(lambda: blocker.rows(waiting))
+        assert await ask(reader, SPEC, "select @@read_only") == [(1,)]
+        with pytest.raises(reader.dialect.read_only_error):
+            await ask(reader, SPEC, "insert into t values (2)")
+    expected = await ask(writer, SPEC, histograms)
+    assert [name for name, _ in expected] == ["a", "c"]
+    await require_equal(pods, SPEC)
+    assert await ask(reader, SPEC, histograms) == expected
+    await writer.kill()
+    await reader.take_over()
+    await ask(reader, SPEC, "insert into t values (2)")
+    assert await ask(reader, SPEC, histograms) == expected
 
 
 async def test_a_missing_row_that_no_cascade_explains_stops_replay(pods):

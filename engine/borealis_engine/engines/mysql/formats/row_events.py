@@ -24,7 +24,8 @@ _ENDS_STATEMENT: Final = 1
 _FIXED: Final = {1: 1, 2: 2, 3: 4, 8: 8, 9: 3, 10: 3, 13: 1, 14: 3}
 _TEMPORAL: Final = {17: 4, 18: 5, 19: 3}
 _FLOATS = (4, 5)
-_BLOBS = (242, 245, 252, 255)
+_JSON = 245
+_BLOBS = (242, _JSON, 252, 255)
 _VARCHAR = 15
 _BIT = 16
 _DECIMAL = 246
@@ -51,6 +52,8 @@ class ValueSize(NamedTuple):
 
     size: int
     is_prefix: bool = False
+    is_blob: bool = False  # also TEXT, JSON, a geometry or a vector
+    is_json: bool = False
 
     def measure(self, images: bytes, at: int) -> int:
         """Return the number of bytes of the value that begins at offset `at`."""
@@ -147,16 +150,8 @@ class Rows:
     def matching_without(self, columns: Sequence[ValueSize], omitted: Collection[int]) -> Self:
         """Return a single-row UPDATE or DELETE whose before image lacks the columns with the indexes `omitted`."""
         bitmap = self.bitmaps[0]
-        present = [number for number in range(len(columns)) if bitmap[number // 8] >> number % 8 & 1]
-        at = (len(present) + 7) // 8
-        nulls = int.from_bytes(self.images[:at], "little")
-        kept = dict[int, bytes | None]()
-        for place, number in enumerate(present):
-            start = at
-            is_null = nulls >> place & 1
-            at += 0 if is_null else columns[number].measure(self.images, at)
-            if number not in omitted:
-                kept[number] = None if is_null else self.images[start:at]
+        at = _skip_image(self.images, 0, bitmap, columns)
+        kept = {number: value for number, value in list_values(self.images, bitmap, columns) if number not in omitted}
         nulls = sum(1 << place for place, value in enumerate(kept.values()) if value is None)
         before = nulls.to_bytes((len(kept) + 7) // 8, "little") + b"".join(filter(None, kept.values()))
         bitmap = sum(1 << number for number in kept).to_bytes(len(bitmap), "little")
@@ -200,13 +195,29 @@ def read_statement(event: bytes) -> bytes:
     return event[_QUERY.size + variables + database + 1 : -CHECKSUM]
 
 
+def list_values(image: bytes, bitmap: bytes, columns: Sequence[ValueSize]) -> Iterator[tuple[int, bytes | None]]:
+    """Yield the index and the stored bytes of each column in a row image. None stands for NULL."""
+    present = [number for number in range(len(columns)) if bitmap[number // 8] >> number % 8 & 1]
+    at = (len(present) + 7) // 8
+    nulls = int.from_bytes(image[:at], "little")
+    for place, number in enumerate(present):
+        if nulls >> place & 1:
+            yield number, None
+        else:
+            size = columns[number].measure(image, at)
+            yield number, image[at : at + size]
+            at += size
+
+
 def _read_column(kind: int, details: Iterator[int]) -> ValueSize:
     if kind in _FIXED:
         return ValueSize(_FIXED[kind])
     if kind in _TEMPORAL:
         return ValueSize(_TEMPORAL[kind] + (next(details) + 1) // 2)
-    if kind in (*_FLOATS, *_BLOBS):
-        return ValueSize(next(details), is_prefix=kind in _BLOBS)
+    if kind in _FLOATS:
+        return ValueSize(next(details))
+    if kind in _BLOBS:
+        return ValueSize(next(details), is_prefix=True, is_blob=True, is_json=kind == _JSON)
     if kind not in (_VARCHAR, _BIT, _DECIMAL, _STRING):
         raise RowsUnreadable(f"a column has the type {kind}")
     return _read_sized_column(kind, next(details), next(details))

@@ -1,27 +1,38 @@
-"""Divides the row events of tables without a key that would slow or crash a replica.
+"""Divides the row events of tables without a key that would slow, crash or corrupt a replica.
 
 For a table without a key, the applier puts an event's rows into a hash table, and scans the table once. Large events
 save scans, but the hash table's cost grows with the square of the number of equal rows in an event.
 
-If an updated row equals another row's before image, the applier updates it again without reading it. With a FULLTEXT
-index, InnoDB then uses an outdated document ID, and aborts. So such rows go into different events.
+If an updated row equals another row's before image, the applier updates it again without reading it. The old and the
+new value of a BLOB then share a buffer, so the second update may be lost without an error. With a FULLTEXT index,
+InnoDB uses an outdated document ID, and aborts. So the rows of such a chain go into different events.
 
 Invariant: the rows and their order stay the same, so a needless division affects only speed.
 """
 
 import asyncio
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Hashable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import Final
+from typing import Final, TypeAlias
 
 from borealis_engine.engines.mysql.formats.binlog import EVENT_HEAD
-from borealis_engine.engines.mysql.formats.row_events import TABLE_MAP, RowChange, Rows, RowsUnreadable, TableMap
+from borealis_engine.engines.mysql.formats.json_values import normalize_json
+from borealis_engine.engines.mysql.formats.row_events import (
+    TABLE_MAP,
+    RowChange,
+    Rows,
+    RowsUnreadable,
+    TableMap,
+    ValueSize,
+    list_values,
+)
 from borealis_engine.engines.mysql.sql.keyless import RowSearch
 
 LARGE: Final = 32 << 10  # bytes of an event from which its equal rows are counted
 HUGE: Final = 4 << 20  # such an event is not buffered, and has one row
 MOST_PAIRS: Final = 500_000  # of equal rows in one event; they cost about as much as a scan of 50,000 rows
+_Values: TypeAlias = tuple[Hashable, ...]
 
 
 class EventDivider:
@@ -61,30 +72,71 @@ class EventDivider:
         rows = Rows.parse(event)
         table = self._tables[rows.table_id]
         search = await self._find_search(*table.name)
-        avoids_chains = rows.change is RowChange.UPDATE and search in (RowSearch.HASH_WITH_FULLTEXT, RowSearch.UNKNOWN)
         is_large = len(event) >= LARGE
-        if search is RowSearch.KEY or not (is_large or avoids_chains):
+        if search is RowSearch.KEY or not (is_large or rows.change is RowChange.UPDATE):
             return event
-        parts = _render_parts(table, rows, avoids_chains=avoids_chains)
+        parts = _render_parts(table, rows, search)
         try:
             return await asyncio.to_thread(b"".join, parts) if is_large else b"".join(parts)
         except RowsUnreadable:
             return event
 
 
-def _render_parts(table: TableMap, rows: Rows, *, avoids_chains: bool) -> Iterator[bytes]:
+class _Chains:
+    """Finds the rows of an UPDATE that change a fragile column, and that begin with the result of another row."""
+
+    def __init__(self, rows: Rows, columns: Sequence[ValueSize], fragile: Sequence[int]) -> None:
+        self._bitmaps = rows.bitmaps
+        self._columns = columns
+        self._fragile = fragile
+        self._origins = set[_Values]()  # of the rows that change a fragile column
+        self._results = set[_Values]()  # of all rows
+
+    def add(self, before: bytes, after: bytes) -> bool:
+        """Add a row, and return whether it would form a chain, and must therefore begin a new event."""
+        old = dict(list_values(before, self._bitmaps[0], self._columns))
+        new = dict(list_values(after, self._bitmaps[1], self._columns))
+        is_changed = any(old.get(number) != new.get(number) for number in self._fragile)
+        origins = {self._normalize(old)} if is_changed else set()
+        result = self._normalize(new)
+        is_linked = bool(origins & self._results) or result in self._origins
+        if is_linked:
+            self._origins.clear()
+            self._results.clear()
+        self._origins |= origins
+        self._results.add(result)
+        return is_linked
+
+    def _normalize(self, row: Mapping[int, bytes | None]) -> _Values:
+        values = list[Hashable]()
+        for number, value in row.items():
+            column = self._columns[number]
+            values.append(normalize_json(value[column.size :]) if value and column.is_json else value)
+        return tuple(values)
+
+
+def divide_rows(rows: Rows, columns: Sequence[ValueSize], search: RowSearch) -> Iterator[Rows]:
+    """Yield the parts of a row event that mysqld can apply safely and fast."""
+    images = [] if search is RowSearch.KEY else list(rows.list_images(columns))
+    may_be_indexed = search is not RowSearch.HASH
+    fragile = [number for number, each in enumerate(columns) if each.is_blob or (may_be_indexed and each.is_prefix)]
+    may_have_chains = fragile and rows.change is RowChange.UPDATE and len(images) > 1
+    chains = _Chains(rows, columns, fragile) if may_have_chains else None
     seen = Counter[bytes]()
-    results = set[bytes]()
     pairs = 0
     begin = 0
-    for start, before, after in rows.list_images(table.read_columns()):
-        if pairs > MOST_PAIRS or (avoids_chains and (before in results or after in seen)):
-            yield replace(rows, images=rows.images[begin:start]).render(ends_statement=False)
+    for start, before, after in images:
+        if (chains is not None and chains.add(before, after)) or pairs > MOST_PAIRS:
+            yield replace(rows, images=rows.images[begin:start])
             seen.clear()
-            results.clear()
             pairs = 0
             begin = start
         pairs += seen[before]
         seen[before] += 1
-        results.add(after)
-    yield replace(rows, images=rows.images[begin:]).render(ends_statement=rows.ends_statement)
+    yield replace(rows, images=rows.images[begin:])
+
+
+def _render_parts(table: TableMap, rows: Rows, search: RowSearch) -> Iterator[bytes]:
+    *first, last = divide_rows(rows, table.read_columns(), search)
+    yield from (part.render(ends_statement=False) for part in first)
+    yield last.render(ends_statement=rows.ends_statement)

@@ -31,8 +31,9 @@ from borealis_engine.engines.mysql.formats.row_events import (
     read_statement,
 )
 from borealis_engine.engines.mysql.log.doubts import Doubts
+from borealis_engine.engines.mysql.log.duplicates import divide_rows
 from borealis_engine.engines.mysql.sql.active_sessions import hide_literals
-from borealis_engine.engines.mysql.sql.keyless import has_key
+from borealis_engine.engines.mysql.sql.keyless import RowSearch, find_row_search
 from borealis_engine.engines.mysql.sql.session import MysqlRefusal, Session
 
 NOT_FOUND = 1032
@@ -132,17 +133,19 @@ class Reapplication:
         if self._leniency is Leniency.SKIP:
             self._doubts.add_rows(self._gtid, table, rows, "skipped")
             return
-        if rows.change is not RowChange.INSERT and not await has_key(self._session, *table.name):
+        search = RowSearch.KEY if rows.change is RowChange.INSERT else await find_row_search(self._session, *table.name)
+        if search is not RowSearch.KEY:
             for (index,) in await self._session.rows(_SPATIAL, table.name):
                 raise SpatialSearch(table.name, index)
         try:
-            singles = await asyncio.to_thread(list, rows.split(table.read_columns()))
+            parts = await asyncio.to_thread(_split_parts, table, rows, search)
         except RowsUnreadable:
             if refusal := await self._try(table, rows):
                 self._give_up(table, rows, refusal)
                 return
         else:
-            await self._apply_in_halves(table, singles or [rows])
+            for singles in parts:
+                await self._apply_in_halves(table, singles)
         self._has_deleted |= rows.change is RowChange.DELETE
 
     async def _apply_in_halves(self, table: TableMap, singles: Sequence[Rows]) -> None:
@@ -201,3 +204,9 @@ class Reapplication:
 
     def _tell_time(self) -> str:
         return f"committed at {datetime.fromtimestamp(self._gtid.committed_us / 1e6, UTC):%Y-%m-%dT%H:%M:%S.%fZ}"
+
+
+def _split_parts(table: TableMap, rows: Rows, search: RowSearch) -> list[list[Rows]]:
+    """Return the single rows of an event, in groups that may be applied at once."""
+    columns = table.read_columns()
+    return [list(part.split(columns)) or [part] for part in divide_rows(rows, columns, search)]

@@ -87,7 +87,7 @@ class BinlogScan:
             self._unmap_table(table.name)
             self._keys[table.name] = key
             self._names[key] = table.name
-            sizes = bytes(size | WALK_PREFIX * is_prefix for size, is_prefix in columns)
+            sizes = bytes(column.size | WALK_PREFIX * column.is_prefix for column in columns)
             self._walker.add_table(key, self._tables[table.name], sizes)
 
     def _unmap_table(self, name: TableName) -> None:

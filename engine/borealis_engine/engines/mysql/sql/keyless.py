@@ -36,7 +36,7 @@ class RowSearch(Enum):
     UNKNOWN = auto()
 
 
-async def find_row_search(sessions: Sessions, database: str, table: str) -> RowSearch:
+async def find_row_search(sessions: Sessions | Session, database: str, table: str) -> RowSearch:
     """Return how the applier finds the rows of a table, by its present definition."""
     try:
         if await has_key(sessions, database, table):
