@@ -7,6 +7,7 @@ ENGINE = Path(__file__).parents[1] / "engine" / "borealis_engine"
 BARE = re.compile(r"\b(?:asyncio|loop)\.(?:create_task|ensure_future)\(|\bThread\(")
 # Files that start tasks or threads without `transport.tasks`: how many, and who learns of their errors
 TAKEN = {
+    "offsite/backup/log_copier.py": (1, "_read_log takes the result of each upload"),
     "offsite/backup/origin.py": (1, "the reader awaits each read"),
     "volume/client/blob_stream.py": (1, "the upload takes the result of each delivery"),
     "volume/client/hedging.py": (1, "the caller takes each result"),

@@ -163,7 +163,7 @@ harmless:
     - operator/handlers/registry.py:remove
   They delete what is superseded, unfinished or derived:
     - engine/offsite/backup/borrowed_backup.py:release
-    - engine/offsite/backup/log_copier.py:_copy
+    - engine/offsite/backup/log_copier.py:_merge
     - engine/offsite/backup/store/contents.py:put_mark
     - engine/offsite/backup/store/key_ring.py:keep_key_ring
     - engine/offsite/backup/store/key_ring.py:replace_key_ring
