@@ -46,9 +46,9 @@ def find_crash(text: str) -> str:
     return found[0] if found else ""
 
 
-def generalize_crash(report: str) -> str:
-    """Return a message about a crash without the addresses that differ between two processes."""
-    return _ADDRESS.sub("", report)
+def describe_replay_crash(report: str) -> str:
+    """Return the same text for each repetition of a crash. mysqld's report does not name the transaction."""
+    return f"MySQL has crashed during replay: {_ADDRESS.sub('', report)}"
 
 
 def find_complaint(text: str) -> str:

@@ -38,10 +38,10 @@ from borealis_engine.engines.mysql.log.still import WITHOUT_REDO, quiesced
 from borealis_engine.engines.mysql.log.throttle import tell_backlog
 from borealis_engine.engines.mysql.mysqld import (
     Mysqld,
+    describe_replay_crash,
     find_complaint,
     find_crash,
     find_errors,
-    generalize_crash,
     render_command,
 )
 from borealis_engine.engines.mysql.plugin.host import ClusterTerms, PluginHost
@@ -114,6 +114,7 @@ class MysqlServer:
         self.fence: PageFence | None = None  # each mysqld lays its pages out differently
         self.damage = DamageReports()
         self.stale_plan = asyncio.Event()  # never set: MySQL prepares a statement again by itself
+        self.replay_failure = ""
         self.crash_report = ""
         self._folder = setup.run / "mysql"  # its sockets; the run directory may be a volume that all can enter
         self.sessions = sessions = Sessions(self._folder / "sql")
@@ -147,14 +148,6 @@ class MysqlServer:
     def promotion(self) -> MysqlPromotion:
         """Return the object that promotes this server, or raise ServerDied if mysqld was not started."""
         return self._require_started()[2]
-
-    @property
-    def replay_failure(self) -> str:
-        """Describe a crash of mysqld while it had transactions to apply. Its report does not name the transaction."""
-        marks = self.feed.applier.marks
-        if not self.crash_report or marks.applied == marks.sent:
-            return ""
-        return f"MySQL has crashed during replay: {generalize_crash(self.crash_report)}"
 
     @property
     def configuration(self) -> ServerConfiguration:
@@ -219,12 +212,15 @@ class MysqlServer:
         setup = self._setup
         sessions = self.sessions
         stack = self._stack
+        marks = self.feed.applier.marks
         tail = deque[str](maxlen=LAST_PIECES)
 
         def pass_on(text: str) -> None:
             on_text(text)
             tail.append(text)
             self.crash_report = self.crash_report or find_crash(text)
+            if self.crash_report and marks.applied < marks.sent:
+                self.replay_failure = describe_replay_crash(self.crash_report)
             for page in find_damage(text):
                 self.damage.add(page)
             if setup.logs is not None:

@@ -12,10 +12,11 @@ Invariant: the rows and their order stay the same, so a needless division affect
 
 import asyncio
 from collections import Counter
-from collections.abc import Awaitable, Callable, Hashable, Iterator, Mapping, Sequence
+from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final, TypeAlias
 
+from borealis_engine.contract.volume import Lsn
 from borealis_engine.engines.mysql.formats.binlog import EVENT_HEAD
 from borealis_engine.engines.mysql.formats.json_values import normalize_json
 from borealis_engine.engines.mysql.formats.row_events import (
@@ -27,7 +28,9 @@ from borealis_engine.engines.mysql.formats.row_events import (
     ValueSize,
     list_values,
 )
-from borealis_engine.engines.mysql.sql.keyless import RowSearch
+from borealis_engine.engines.mysql.log.marks import Marks
+from borealis_engine.engines.mysql.sql.keyless import RowSearch, find_row_search
+from borealis_engine.engines.mysql.sql.session import Sessions
 
 LARGE: Final = 32 << 10  # bytes of an event from which its equal rows are counted
 HUGE: Final = 4 << 20  # such an event is not buffered, and has one row
@@ -35,11 +38,34 @@ MOST_PAIRS: Final = 500_000  # of equal rows in one event; they cost about as mu
 _Values: TypeAlias = tuple[Hashable, ...]
 
 
+class RowSearches:
+    """Remembers how one replica's applier finds the rows of each table, until a definition may have changed."""
+
+    def __init__(self, sessions: Sessions, marks: Marks) -> None:
+        self._sessions = sessions
+        self._marks = marks
+        self._known = dict[tuple[str, str], RowSearch]()
+        self._defined = marks.applied  # the end of the last transaction with a statement, such as DDL
+
+    def note_statement(self, end: Lsn) -> None:
+        """Forget all tables, because a transaction with a statement was sent that ends at `end`."""
+        self._defined = end
+        self._known.clear()
+
+    async def find(self, table: tuple[str, str]) -> RowSearch:
+        """Return the search for a table's events that are sent next."""
+        if self._marks.applied < self._defined:  # rare, since the feed waits at the proof of a definition
+            return RowSearch.UNKNOWN
+        if table not in self._known:
+            self._known[table] = await find_row_search(self._sessions, *table)
+        return self._known[table]
+
+
 class EventDivider:
     """Transforms the events of one transaction."""
 
-    def __init__(self, find_search: Callable[[str, str], Awaitable[RowSearch]]) -> None:
-        self._find_search = find_search
+    def __init__(self, searches: RowSearches) -> None:
+        self._searches = searches
         self._tables = dict[bytes, TableMap]()
         self._buffer = bytearray()
         self._passing = 0  # bytes of the current event that have yet to arrive, and need no look
@@ -71,7 +97,7 @@ class EventDivider:
             return event
         rows = Rows.parse(event)
         table = self._tables[rows.table_id]
-        search = await self._find_search(*table.name)
+        search = await self._searches.find(table.name)
         is_large = len(event) >= LARGE
         if search is RowSearch.KEY or not (is_large or rows.change is RowChange.UPDATE):
             return event

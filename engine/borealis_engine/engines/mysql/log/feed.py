@@ -23,9 +23,8 @@ from borealis_engine.engines.mysql.log.applier import Applier
 from borealis_engine.engines.mysql.log.cascades import CascadeSuppressor
 from borealis_engine.engines.mysql.log.channel import DumpChannel
 from borealis_engine.engines.mysql.log.comparison import ReplicaComparison
-from borealis_engine.engines.mysql.log.duplicates import EventDivider
+from borealis_engine.engines.mysql.log.duplicates import EventDivider, RowSearches
 from borealis_engine.engines.mysql.log.reapplier import Reapplier
-from borealis_engine.engines.mysql.sql.keyless import RowSearch, find_row_search
 from borealis_engine.engines.mysql.sql.session import Sessions
 from borealis_engine.service.host.errors import InstanceError, ServerDied
 from borealis_engine.volume.client.errors import LogGone
@@ -73,9 +72,8 @@ class BinlogFeed:
         self._head: bytearray | None = None  # the start of the current record, until it is forwarded
         self._last: Gtid | None = None  # the last transaction sent on this channel
         self._unmarked: Gtid | None = None  # the last complete transaction, until it is recorded in `Marks`
-        self._divider = EventDivider(self._find_search)  # of the current transaction
-        self._searches = dict[tuple[str, str], RowSearch]()  # of the tables that were changed since `_defined`
-        self._defined = start  # the end of the last transaction with a statement, such as DDL
+        self._searches = RowSearches(sessions, self.applier.marks)
+        self._divider = EventDivider(self._searches)  # of the current transaction
         self._cascades = None if version.startswith("8.") else CascadeSuppressor()
         self._files = 0  # count of source binlog files announced to mysqld
         self._statements = 0  # count of transactions that contain statements, such as DDL
@@ -255,15 +253,7 @@ class BinlogFeed:
         if part.end is not None:
             self._unmarked = self._last
             if self._last and self._last.has_statement:
-                self._defined = part.end
-                self._searches.clear()
-
-    async def _find_search(self, database: str, table: str) -> RowSearch:
-        if self.applier.marks.applied < self._defined:  # rare, since the feed waits at the proof of a definition
-            return RowSearch.UNKNOWN
-        if (database, table) not in self._searches:
-            self._searches[database, table] = await find_row_search(self._sessions, database, table)
-        return self._searches[database, table]
+                self._searches.note_statement(part.end)
 
     def _begin(self, gtid: Gtid, channel: DumpChannel) -> None:
         """Begin sending a transaction to mysqld.
@@ -273,7 +263,7 @@ class BinlogFeed:
         """
         last, self._last = self._last, gtid
         self._head = None
-        self._divider = EventDivider(self._find_search)
+        self._divider = EventDivider(self._searches)
         self._statements += gtid.has_statement
         if last is None or (gtid.server, gtid.sequence) != (last.server, last.sequence + 1):
             self._files += 1
