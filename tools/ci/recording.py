@@ -23,6 +23,7 @@ CPU_BEFORE: Final = pytest.StashKey[float | None]()
 ALLOWED_SKIPS: Final = {  # file and reason
     ("engine/tests/postgres/sql/test_sql_rights.py", "asks for ADMIN OPTION by itself"),  # only 15 needs the test
     ("engine/tests/agent/postgres/test_agent_slots.py", "only a superuser can subscribe"),  # on 15
+    ("engine/tests/agent/mysql/test_agent_mysql_recovery.py", "only 8.4 crashes"),
     ("engine/tests/storage/test_node_lender.py", "without the library"),  # the same test also runs with it
     ("local/tests/node/test_local_disks.py", "forbids user namespaces"),
     ("local/tests/tour/test_7_recovery.py", "the pinned MySQL"),  # Debian's suite unstable has moved on

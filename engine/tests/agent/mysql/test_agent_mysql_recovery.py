@@ -164,7 +164,9 @@ async def test_rows_without_a_key_can_have_equal_documents_in_different_bytes(po
     assert "Assertion failure" not in reader.log()
 
 
-async def test_a_transaction_that_crashes_the_applier_stops_replay_until_a_resynchronization(pods):
+async def test_a_transaction_that_crashes_the_applier_stops_replay_until_a_resynchronization(pods, mysql_binaries):
+    if not mysql_binaries.version.startswith("8."):
+        pytest.skip("only 8.4 crashes at this transaction")
     writer, reader = pods
     await reader.kill()
     await reader.start({ENV_CONSTANTS: json.dumps(HURRIED | {"engines.mysql.log.duplicates.HUGE": 0})})
