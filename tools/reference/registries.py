@@ -10,8 +10,8 @@ from borealis_engine.contract.regions import GatewayStatus, GlobalConfig, PeerSt
 from borealis_engine.contract.status import InstanceStatus, Role, StorageState, StorageStatus
 from borealis_engine.engines.postgres.proxy.metrics import make_proxy_registry
 from borealis_engine.engines.postgres.proxy.pgbouncer import PoolUsage
-from borealis_engine.instance.agent.counters import Counters
-from borealis_engine.instance.agent.metrics import make_registry
+from borealis_engine.instance.agent.monitoring.counters import Counters
+from borealis_engine.instance.agent.monitoring.metrics import make_registry
 from borealis_engine.offsite.regions.metrics import make_gateway_registry
 from borealis_engine.storage.server.metrics import StorageMetrics
 from borealis_operator.observe import peer_identity

@@ -5,7 +5,7 @@ from functools import partial
 
 from borealis_engine.contract import names
 from borealis_engine.contract.volume import VolumeConfig
-from borealis_engine.instance.agent.key_keeper import KeyedRole, KeyKeeper
+from borealis_engine.instance.agent.settings.key_keeper import KeyedRole, KeyKeeper
 from borealis_engine.instance.agent.travel.first_image import find_inherited_ring
 from borealis_engine.instance.agent.travel.origin import OpenOrigin
 from borealis_engine.instance.sql_engine.log_sink import LogSink

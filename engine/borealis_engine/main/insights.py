@@ -6,8 +6,8 @@ from contextlib import AbstractAsyncContextManager, nullcontext
 from borealis_engine.contract import names
 from borealis_engine.contract.insights import ENV_INSIGHTS_TOKEN, HISTORY
 from borealis_engine.instance.agent.attachment import Attachment
-from borealis_engine.instance.agent.insights.queries import InsightQueries, are_statements_public
-from borealis_engine.instance.agent.insights.recorder import HistoryRecorder
+from borealis_engine.instance.agent.monitoring.history.queries import InsightQueries, are_statements_public
+from borealis_engine.instance.agent.monitoring.history.recorder import HistoryRecorder
 from borealis_engine.main.environment import Environment
 from borealis_engine.volume.client.members import Members
 from borealis_engine.volume.transport.control_server import ProbeQuery

@@ -7,6 +7,7 @@ import secrets
 import signal
 import sys
 import threading
+import time
 from collections.abc import Callable, Mapping
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
@@ -23,14 +24,13 @@ from borealis_engine.contract.insights import ENV_INSIGHTS_TOKEN
 from borealis_engine.contract.serverless import ENV_SERVERLESS, CapacityRange
 from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.statistics import STATISTICS
-from borealis_engine.contract.status import Claim, InstanceStatus
+from borealis_engine.contract.status import Claim, InstanceStatus, Role
 from borealis_engine.contract.volume import Lsn, VolumeConfig
 from borealis_engine.instance.agent.attachment import Attachment, InstanceIdentity
-from borealis_engine.instance.agent.idleness import observe_idleness
-from borealis_engine.instance.agent.kept_settings import keep_volume, read_kept_volume
-from borealis_engine.instance.agent.metrics import make_registry
+from borealis_engine.instance.agent.monitoring.metrics import make_registry
+from borealis_engine.instance.agent.settings.kept_settings import keep_volume, read_kept_volume
+from borealis_engine.instance.agent.settings.tuning import parse_settings
 from borealis_engine.instance.agent.travel.origin import OpenOrigin, open_source
-from borealis_engine.instance.agent.tuning import parse_settings
 from borealis_engine.instance.sql_engine.engine import SqlEngine
 from borealis_engine.instance.sql_engine.setup import InstanceSetup, LocalSettings, choose_buffers
 from borealis_engine.main.confinement import confine_server
@@ -52,6 +52,7 @@ from borealis_engine.service.host.path_aliases import name_socket_folder
 from borealis_engine.service.host.process import reap_orphans
 from borealis_engine.service.rest import is_resting, rest_when_idle, sleep_or_rest
 from borealis_engine.service.startup import lasting_objects
+from borealis_engine.volume.client.log.record_stream import SILENCE_S
 from borealis_engine.volume.client.members import Members
 from borealis_engine.volume.client.spill import SpillClient
 from borealis_engine.volume.core.leading.fault_detection import MemberHealth, slow_members
@@ -366,7 +367,7 @@ class InstanceProgram(Generic[R]):
         )
 
         def observe() -> object:
-            idleness = observe_idleness(instance.attachment)
+            idleness = _observe_idleness(instance.attachment)
             return None if idleness is None else (idleness, members.config.version)
 
         async with AsyncExitStack() as stack:
@@ -429,3 +430,19 @@ async def _reap() -> None:
     while True:
         reap_orphans()
         await sleep_or_rest(REAP_S)
+
+
+def _observe_idleness(attachment: Attachment) -> object:
+    """Return a fingerprint of client activity. If two calls return the same one, the instance was idle in between.
+
+    Return None if the instance is not ready, has log to replay, or may be busy for another reason. This sends
+    no requests.
+    """
+    replica = attachment.replica
+    if replica is None or not attachment.state.ready:
+        return None
+    if attachment.state.role is not Role.WRITER:
+        is_fed = not replica.records.gone and time.monotonic() - replica.records.heard_at < SILENCE_S
+        if not (is_fed and attachment.following.has_replayed_all) or attachment.following.standstill.reason:
+            return None
+    return replica.server.process.observe_clients()

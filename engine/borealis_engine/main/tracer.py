@@ -16,9 +16,9 @@ from borealis_engine.contract import names
 from borealis_engine.contract.engines import EngineProfile
 from borealis_engine.contract.jobs import JobFailed
 from borealis_engine.contract.tracing import TraceCommand, TraceFrame
-from borealis_engine.instance.agent.search.volume import SearchedVolume
-from borealis_engine.instance.agent.tracing.branch import PresentBranch
-from borealis_engine.instance.agent.tracing.tracer import FrameWriter, Tracer
+from borealis_engine.instance.agent.undo.search.volume import SearchedVolume
+from borealis_engine.instance.agent.undo.tracing.branch import PresentBranch
+from borealis_engine.instance.agent.undo.tracing.tracer import FrameWriter, Tracer
 from borealis_engine.instance.sql_engine.setup import LEAST_BUFFERS, InstanceSetup, LocalSettings
 from borealis_engine.main.engines import choose_engine, load_scan, load_traces, open_engine
 from borealis_engine.main.environment import Environment

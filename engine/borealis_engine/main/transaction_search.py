@@ -15,9 +15,9 @@ import uvloop
 from borealis_engine.contract import names
 from borealis_engine.contract.jobs import JobFailed
 from borealis_engine.contract.transactions import SearchResult, TransactionQuery
-from borealis_engine.instance.agent.search.search import TransactionSearch
-from borealis_engine.instance.agent.search.stretches import SearchStart, plan_stretches
-from borealis_engine.instance.agent.search.volume import SearchedVolume
+from borealis_engine.instance.agent.undo.search.search import TransactionSearch
+from borealis_engine.instance.agent.undo.search.stretches import SearchStart, plan_stretches
+from borealis_engine.instance.agent.undo.search.volume import SearchedVolume
 from borealis_engine.main.encryption import read_kms_key
 from borealis_engine.main.engines import choose_engine, load_scan
 from borealis_engine.main.environment import Environment

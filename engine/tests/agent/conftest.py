@@ -23,7 +23,7 @@ HURRIED = {
     "instance.agent.imaging.imaging.RETRY_S": 0.3,
     "instance.agent.imaging.materializer.WATCH_S": 0.2,
     "instance.agent.instance.RESTORE_S": 0.5,
-    "instance.agent.writer_endpoint.QUIET_S": 0.1,
+    "instance.agent.failover.writer_endpoint.QUIET_S": 0.1,
     "offsite.backup.log_copier.ASK_S": 0.2,
     "offsite.backup.log_copier.MARK_S": 0.2,
     "offsite.backup.log_copier.SKEW_S": 0.0,  # all processes have one clock

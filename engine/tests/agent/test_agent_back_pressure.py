@@ -25,11 +25,11 @@ from .sources import SPEC, writing
 pytestmark = [pytest.mark.postgres, pytest.mark.long]
 RATE = 256 << 10
 CONSTANTS = {
-    "instance.agent.write_limit.LEAST_ALLOWED": 1 << 20,
-    "instance.agent.write_limit.CLAIM_SHARE": 0,
-    "instance.agent.write_limit.LEAST_RATE": RATE,
-    "instance.agent.back_pressure.ASKED_EVERY": 0,
-    "instance.agent.back_pressure.SHOWN_S": 3.0,
+    "instance.agent.writer.write_limit.LEAST_ALLOWED": 1 << 20,
+    "instance.agent.writer.write_limit.CLAIM_SHARE": 0,
+    "instance.agent.writer.write_limit.LEAST_RATE": RATE,
+    "instance.agent.writer.back_pressure.ASKED_EVERY": 0,
+    "instance.agent.writer.back_pressure.SHOWN_S": 3.0,
 }
 
 

@@ -15,7 +15,7 @@ from borealis_engine.contract.status import BacktrackRequest, BacktrackStage, Ro
 from borealis_engine.contract.volume import Lsn, Pin
 from borealis_engine.engines.mysql.sql.schema import STATE
 from borealis_engine.engines.mysql.sql.session import Sessions
-from borealis_engine.instance.agent.writer_endpoint import REFUSING
+from borealis_engine.instance.agent.failover.writer_endpoint import REFUSING
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import Agent, ask, read_lsn
 from borealis_engine.testing.dialect import DIALECTS
@@ -122,7 +122,10 @@ async def test_a_writer_that_has_crashed_twice_postpones_its_optional_tasks(agen
     await writer.start(
         {
             ENV_CONSTANTS: json.dumps(
-                {"instance.agent.failures.SUSPENSION_S": 8.0, "instance.agent.failures.LASTING_S": 8.0}
+                {
+                    "instance.agent.failover.failures.SUSPENSION_S": 8.0,
+                    "instance.agent.failover.failures.LASTING_S": 8.0,
+                }
             )
         }
     )

@@ -53,7 +53,8 @@ def encrypted() -> bool:
 async def cluster(
     folder: Path, hurried: None, encrypted: bool, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[Cluster]:
-    shorter = {"instance.agent.takeover.CAMPAIGN_S": 2.0}  # two candidates wait in vain until their campaigns end
+    # Two candidates wait until their campaigns end
+    shorter = {"instance.agent.failover.takeover.CAMPAIGN_S": 2.0}
     monkeypatch.setenv(ENV_CONSTANTS, json.dumps(json.loads(os.environ[ENV_CONSTANTS]) | shorter))
     nodes = StorageNodes(folder, cluster="shop")
     async with nodes.encrypt() if encrypted else nodes:

@@ -12,7 +12,7 @@ from borealis_engine.contract import names
 from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.status import Role
 from borealis_engine.engines.postgres.formats.wal_format import SEGMENT_MIB
-from borealis_engine.instance.agent.free_space import BACK, HEADROOM
+from borealis_engine.instance.agent.writer.free_space import BACK, HEADROOM
 from borealis_engine.storage.disk import journal_file
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import DEADLINE_S, Agent, ask
@@ -29,10 +29,10 @@ pytestmark = [pytest.mark.postgres, pytest.mark.long]
 MIB = 1 << 20
 CONSTANTS = {
     **HURRIED,
-    "instance.agent.free_space.MEMORY_S": 3.0,
+    "instance.agent.writer.free_space.MEMORY_S": 3.0,
     "instance.agent.imaging.imaging.FAILED_S": 1.0,
     "instance.agent.imaging.imaging.FULL_S": 2.0,
-    "instance.agent.provision.IDLE_S": 1.0,
+    "instance.agent.writer.provision.IDLE_S": 1.0,
     "volume.client.publication.PATIENCE_S": 2.0,
     "instance.cache.cache_keeper.REFUSED_S": 1.0,
     "engines.postgres.log.checkpoint_keeper.LOOK_S": 1.0,

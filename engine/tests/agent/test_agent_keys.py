@@ -8,7 +8,7 @@ import pytest
 from borealis_engine.contract import names
 from borealis_engine.contract.encryption import KeyState
 from borealis_engine.contract.status import DatabaseSpec, Role
-from borealis_engine.instance.agent.writer_endpoint import KEPT
+from borealis_engine.instance.agent.failover.writer_endpoint import KEPT
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import Agent, ask
 from borealis_engine.testing.vault import run_vault

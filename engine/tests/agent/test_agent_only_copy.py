@@ -11,8 +11,8 @@ import pytest
 from borealis_engine.contract import names
 from borealis_engine.contract.status import BacktrackRequest, BacktrackStage, ResyncRequest, Role, Turn
 from borealis_engine.engines.mysql.log.comparison import AFTER_DDL_S
-from borealis_engine.instance.agent.free_space import HEADROOM
-from borealis_engine.instance.agent.only_copy import RESTART
+from borealis_engine.instance.agent.disk.only_copy import RESTART
+from borealis_engine.instance.agent.writer.free_space import HEADROOM
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import DEADLINE_S, Agent, ask, read_clock
 from borealis_engine.testing.forked import ENV_CONSTANTS
@@ -33,8 +33,8 @@ LEASE_S = 10.0
 ROWS = 8 * 1024  # of one commit, which has 8 MiB
 CONSTANTS = {
     **HURRIED,
-    "instance.agent.free_space.MEMORY_S": 2.0,
-    "instance.agent.only_copy.USUAL_S": 2.0,
+    "instance.agent.writer.free_space.MEMORY_S": 2.0,
+    "instance.agent.disk.only_copy.USUAL_S": 2.0,
     "instance.cache.cache_keeper.REFUSED_S": 1.0,
     "storage.server.spill.keeper.ABANDONED_S": 3.0,
     "storage.server.spill.keeper.ORPHANED_S": 4.0,

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from borealis_engine.contract import names
 from borealis_engine.contract.status import DatabaseSpec, Role, StorageState
-from borealis_engine.instance.agent.free_space import BEYOND_S
+from borealis_engine.instance.agent.writer.free_space import BEYOND_S
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import Agent, ask
 from borealis_engine.testing.dialect import Dialect

@@ -15,7 +15,7 @@ from .tables import create_large
 
 pytestmark = [pytest.mark.postgres, pytest.mark.long]
 LATE = {
-    ENV_CONSTANTS: json.dumps({"instance.agent.reading.CATCH_UP_S": 3.0})
+    ENV_CONSTANTS: json.dumps({"instance.agent.replay.reading.CATCH_UP_S": 3.0})
 }  # so that a fast machine refuses a client too
 
 

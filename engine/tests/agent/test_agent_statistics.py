@@ -28,10 +28,10 @@ from .sources import SPEC
 
 pytestmark = [pytest.mark.postgres, pytest.mark.long, pytest.mark.asyncio(loop_scope="module")]
 HURRIED = {
-    "instance.agent.statistics.survey.PAUSE_FACTOR": 3,
-    "instance.agent.statistics.survey.SHORTEST_PAUSE": 1,
-    "instance.agent.statistics.sequences.BATCH": 2,
-    "instance.agent.statistics.queries.TICK_S": 0.5,
+    "instance.agent.monitoring.statistics.survey.PAUSE_FACTOR": 3,
+    "instance.agent.monitoring.statistics.survey.SHORTEST_PAUSE": 1,
+    "instance.agent.monitoring.statistics.sequences.BATCH": 2,
+    "instance.agent.monitoring.statistics.queries.TICK_S": 0.5,
 }
 OFTEN = Monitoring(interval_s=0.5)
 WAIT_S = 60

@@ -10,7 +10,7 @@ from dataclasses import replace
 import pytest
 from borealis_engine.contract.audit import AuditRules, LogEvent, LogExport, RecordKind, render_time
 from borealis_engine.contract.encryption import WrappedRing
-from borealis_engine.instance.agent.takeover_record import record_takeover
+from borealis_engine.instance.agent.failover.takeover import record_takeover
 from borealis_engine.main.logs import VERBATIM, JsonLines, LossyHandler
 from borealis_engine.offsite.audit import backlog, exporter
 from borealis_engine.offsite.audit.expiry import expire_folder, expire_logs

@@ -11,8 +11,8 @@ import pytest
 from borealis_engine.contract.encryption import KeyState
 from borealis_engine.contract.status import InstanceStatus, Role
 from borealis_engine.contract.volume import VolumeConfig
-from borealis_engine.instance.agent import key_keeper
-from borealis_engine.instance.agent.key_keeper import KeyKeeper
+from borealis_engine.instance.agent.settings import key_keeper
+from borealis_engine.instance.agent.settings.key_keeper import KeyKeeper
 from borealis_engine.testing.nodes import StorageNodes
 from borealis_engine.testing.waiting import eventually
 from borealis_engine.volume.client.errors import ImageNotMade

@@ -102,8 +102,8 @@ async def run_model(folder, seed, variables=None):
     events = Counter()
     reads = watch_reads(cached.faults.sources)
 
-    async def rebase(fence, image):
-        await cached.cache.rebase(fence, image)
+    async def rebase(cut, image):
+        await cached.cache.rebase(cut, image)
         needed = {image.name, *image.manifest.blobs}
         earlier = set(reads)  # which the volume would allow some seconds to end
         await eventually(lambda: not earlier & reads, seconds=60)
@@ -114,11 +114,11 @@ async def run_model(folder, seed, variables=None):
         rebasing = asyncio.sleep(0)
         for phase in range(PHASES):
             await asyncio.gather(work(cached, PHASES * seed + phase), rebasing)
-            fence = await cached.cache.begin_fence(exact=True)
+            cut = await cached.cache.begin_cut(exact=True)
             image = await publish(capture, cached.images)
             assert await compare(image.manifest, cached.complete, TOY, image.read, keys=keys) == ()
             assert await compare(image.manifest, cached.path, TOY, image.read, lazy=lazy, keys=keys) == ()
-            rebasing = rebase(fence, image)
+            rebasing = rebase(cut, image)
         await cached.assert_complete()
         assert cached.store.blobs
         await rebasing

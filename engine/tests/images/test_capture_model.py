@@ -77,7 +77,7 @@ async def test_each_published_image_equals_the_directory_with_only_its_own_blobs
                     continue
             image = await publish(capture, cached.images, image_format=1 if 25 <= step < 30 else 2)
             if chance.random() < 0.3:
-                await cached.cache.rebase(await cached.cache.begin_fence(exact=True), image)
+                await cached.cache.rebase(await cached.cache.begin_cut(exact=True), image)
             alone = MemoryImages(keys)
             alone.blobs = await select_blobs(cached.images, image)
             cached.images.blobs = alone.blobs | await select_blobs(cached.images, cached.cache.image)

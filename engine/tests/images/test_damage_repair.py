@@ -6,9 +6,9 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from borealis_engine.instance.agent import damage
-from borealis_engine.instance.agent.counters import Counters
-from borealis_engine.instance.agent.only_copy import OnlyCopy
+from borealis_engine.instance.agent.disk import damage
+from borealis_engine.instance.agent.disk.only_copy import OnlyCopy
+from borealis_engine.instance.agent.monitoring.counters import Counters
 from borealis_engine.instance.images.testing import TOY, ToyFiles
 from borealis_engine.instance.sql_engine.damage import DamagedPage, DamageReports
 from borealis_engine.testing.waiting import eventually

@@ -143,10 +143,10 @@ async def test_files_may_be_created_during_a_capture(cached):
 @pytest.mark.parametrize("image_format", [1, 2])
 async def test_after_a_rebase_files_come_from_the_newer_image(cached, tmp_path, image_format):
     await cached.run(CHANGES, on_both=True)
-    fence = await cached.cache.begin_fence()
+    cut = await cached.cache.begin_cut()
     image = await publish(Capture(cached.complete, tmp_path / "other", TOY), cached.images, image_format=image_format)
     await cached.run("os.unlink('tables/5/new'); write('tables/5/5', 0, 7)", on_both=True)
-    await cached.cache.rebase(fence, image)
+    await cached.cache.rebase(cut, image)
     assert cached.faults.deferred.deleted == {"tables/5/new", "tables/5/4"}
     assert cached.missing("tables/5/5")
     drop_other_images(cached, image)
@@ -155,7 +155,7 @@ async def test_after_a_rebase_files_come_from_the_newer_image(cached, tmp_path, 
 
 async def test_a_file_that_is_created_during_a_rebase_keeps_its_pages(cached, tmp_path):
     await cached.run(f"read({FIRST!r}, 0)")
-    fence = await cached.cache.begin_fence()
+    cut = await cached.cache.begin_cut()
     image = await publish(Capture(cached.complete, tmp_path / "other", TOY), cached.images)
     cached.cache._rules = type("NoneRebases", (), {"may_rebase": lambda self, path: False})()
     fetch_pages = cached.faults.fetch_pages
@@ -166,7 +166,7 @@ async def test_a_file_that_is_created_during_a_rebase_keeps_its_pages(cached, tm
         await fetch_pages(file, *arguments)
 
     cached.faults.fetch_pages = create_and_fetch
-    await cached.cache.rebase(fence, image)
+    await cached.cache.rebase(cut, image)
     assert list_present(cached) == ["0", "1", "2"]
     drop_other_images(cached, image)
     await assert_same_files(cached)
@@ -195,9 +195,9 @@ async def test_a_whole_directory_makes_an_image_after_its_tree_is_lost(cached, m
 
 async def test_a_dropped_folder_takes_the_files_along_that_only_a_newer_image_had(cached, tmp_path):
     await cached.run("os.listdir('tables/5')")
-    fence = await cached.cache.begin_fence()
+    cut = await cached.cache.begin_cut()
     (cached.complete / "tables/5/0.map").write_bytes(bytes(8192))
-    await cached.cache.rebase(fence, await publish(Capture(cached.complete, tmp_path / "other", TOY), cached.images))
+    await cached.cache.rebase(cut, await publish(Capture(cached.complete, tmp_path / "other", TOY), cached.images))
     drop = "[os.unlink('tables/5/' + name) for name in os.listdir('tables/5')]; os.rmdir('tables/5')"
     await cached.run(drop, on_both=True)
     await assert_captured(cached, begin_capture(cached).renew())

@@ -2,7 +2,7 @@
 
 import errno
 
-from borealis_engine.instance.agent.cache_report import CacheReport
+from borealis_engine.instance.agent.monitoring.cache_report import CacheReport
 from borealis_engine.service.host import holes
 
 

@@ -133,9 +133,9 @@ async def test_the_next_process_captures_the_spilled_pages_of_a_killed_one(cache
     cached.variables = dict(changes.notes.environment)
     await cached.run(f"write({FIRST!r}, 5, 6); write('tables/5/new', 0, 6, 3)", on_both=True)
     if rebases:
-        fence = await cached.cache.begin_fence()
+        cut = await cached.cache.begin_cut()
         image = await publish(Capture(cached.complete, tmp_path / "other", TOY), cached.images)
-        await cached.cache.rebase(fence, image)
+        await cached.cache.rebase(cut, image)
         cached.images.blobs = {name: cached.images.blobs[name] for name in image.manifest.blobs}
     await cached.run(WRITE, on_both=True)
     await cached.evict()

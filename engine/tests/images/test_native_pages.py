@@ -308,12 +308,12 @@ async def test_the_library_gives_no_page_of_an_image_that_is_outdated(tmp_path, 
         assert await attached.read_beside_loop([700, 500, *SCATTERED]) == "True"
 
         await cached.run(f"for page in {list(SCATTERED[-20:])}: write({NAME!r}, page, 8)", on_both=True)
-        fence = await cached.cache.begin_fence()
+        cut = await cached.cache.begin_cut()
         capture = Capture(cached.complete, tmp_path / "spool", TOY)
         captured = await asyncio.to_thread(capture.capture, describe_point(4), largest_blob=1 << 22)
         name = await attached.client.publish(captured.manifest, captured.blobs)
         image = LaterImage(name, parse_manifest(captured.manifest), attached.client.read, locate=attached.client.locate)
-        await cached.cache.rebase(fence, image)
+        await cached.cache.rebase(cut, image)
         await cached.evict()
         assert not cached.store.blobs
         assert await attached.read_beside_loop(SCATTERED) == "True"

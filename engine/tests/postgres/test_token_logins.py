@@ -19,9 +19,9 @@ from borealis_engine.engines.postgres.hba import render_hba
 from borealis_engine.engines.postgres.ldap import answer_ldap
 from borealis_engine.engines.postgres.sql.database import apply_spec
 from borealis_engine.engines.postgres.testing.writer import make_writer
-from borealis_engine.instance.agent.admission import ClientLogins
-from borealis_engine.instance.agent.kept_settings import NAME
-from borealis_engine.instance.agent.tuning import Tuning, parse_settings
+from borealis_engine.instance.agent.settings.admission import ClientLogins
+from borealis_engine.instance.agent.settings.kept_settings import NAME
+from borealis_engine.instance.agent.settings.tuning import Tuning, parse_settings
 from borealis_engine.instance.logins.attempts import LoginCounters, Refusal
 from borealis_engine.instance.logins.checker import TokenChecker
 from borealis_engine.testing import make_certificates

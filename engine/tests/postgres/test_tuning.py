@@ -35,7 +35,7 @@ from borealis_engine.engines.postgres.settings import (
 from borealis_engine.engines.postgres.sql.session import session
 from borealis_engine.engines.postgres.testing import MemoryVolume
 from borealis_engine.instance.agent.replica import Replica
-from borealis_engine.instance.agent.tuning import LONGEST, Make, Tuning, parse_settings
+from borealis_engine.instance.agent.settings.tuning import LONGEST, Make, Tuning, parse_settings
 from borealis_engine.instance.images.pace import READ_RATE, REST_S, TRICKLE, Rest, most_log
 from borealis_engine.instance.sql_engine import server_certificate
 from borealis_engine.instance.sql_engine.setup import MIB, LocalSettings, ServerConfiguration

@@ -17,7 +17,7 @@ from borealis_engine.contract.volume import Generation, Lsn
 from borealis_engine.engines.mysql.formats.binlog_format import BinlogFormat
 from borealis_engine.engines.mysql.formats.records import Framer, Kind
 from borealis_engine.instance.agent.attachment import InstanceIdentity
-from borealis_engine.instance.agent.takeover import campaign
+from borealis_engine.instance.agent.failover.takeover import campaign
 from borealis_engine.instance.directory.capture import Capture
 from borealis_engine.instance.images.initial_image import encrypt_image
 from borealis_engine.instance.images.testing import TOY

@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 from borealis_engine.contract.names import ROLE_INSTANCE
 from borealis_engine.contract.regions import GatewayStatus, Mandate, PeerStatus, RelayState, Tip
-from borealis_engine.instance.agent import recovery_point
-from borealis_engine.instance.agent.recovery_point import RecoveryPoint
+from borealis_engine.instance.agent.writer import recovery_point
+from borealis_engine.instance.agent.writer.recovery_point import RecoveryPoint
 from borealis_engine.instance.directory.comparison import compare
 from borealis_engine.instance.images.blob_writer import BlobWriter
 from borealis_engine.instance.images.image_choice import newest_usable

@@ -12,9 +12,9 @@ from borealis_engine.contract.transactions import (
     TransactionQuery,
     parse_incident,
 )
-from borealis_engine.instance.agent.search import incidents as module
-from borealis_engine.instance.agent.search.incidents import IncidentFinder
-from borealis_engine.instance.agent.search.selection import IncidentSelection, TransactionSelection
+from borealis_engine.instance.agent.undo.search import incidents as module
+from borealis_engine.instance.agent.undo.search.incidents import IncidentFinder
+from borealis_engine.instance.agent.undo.search.selection import IncidentSelection, TransactionSelection
 from borealis_engine.instance.sql_engine.search import ScanTerms
 from borealis_engine.instance.sql_engine.series import ChangedRows, Commit, SeriesTracker
 from borealis_engine.volume.fastpath.walker import RowTally

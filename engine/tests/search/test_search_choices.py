@@ -10,9 +10,9 @@ from borealis_engine.contract.transactions import (
     TableChange,
     TransactionQuery,
 )
-from borealis_engine.instance.agent.search.incidents import IncidentFinder
-from borealis_engine.instance.agent.search.selection import TransactionSelection
-from borealis_engine.instance.agent.search.stretches import SearchStart, list_rewound, plan_stretches
+from borealis_engine.instance.agent.undo.search.incidents import IncidentFinder
+from borealis_engine.instance.agent.undo.search.selection import TransactionSelection
+from borealis_engine.instance.agent.undo.search.stretches import SearchStart, list_rewound, plan_stretches
 from borealis_engine.volume.core.messages import BacktrackMark, EpochStart
 
 DROP = TableChange(kind=ChangeKind.DROP_TABLE, database="app", schema="s", table="Orders", partitions=("old",))

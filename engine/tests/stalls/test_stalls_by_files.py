@@ -51,7 +51,7 @@ async def test_an_image_of_many_tables_is_made_compared_and_extracted(folder):
         if lazily:
             await directory.create_all_files()
             await ChangedFiles.follow(directory, folder)
-            await directory.cache.rebase(await directory.cache.begin_fence(), image)
+            await directory.cache.rebase(await directory.cache.begin_cut(), image)
             if FULL:  # it rests half of the time
                 await directory.faults.fill()
         return directory.tree.file_count

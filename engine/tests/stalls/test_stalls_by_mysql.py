@@ -16,7 +16,7 @@ from borealis_engine.engines.mysql.sql.schema import EVENTS
 from borealis_engine.engines.mysql.sql.session import Sessions
 from borealis_engine.engines.mysql.statistics.schemas import read_auto_increments
 from borealis_engine.engines.postgres.testing import place
-from borealis_engine.instance.agent.statistics.sequences import BATCH
+from borealis_engine.instance.agent.monitoring.statistics.sequences import BATCH
 from borealis_engine.service.host.errors import ServerDied
 from borealis_engine.testing.stalls import without_stall
 from borealis_engine.testing.waiting import eventually

@@ -6,8 +6,8 @@ import pytest
 from borealis_engine.engines.postgres.sql.session import rows, session
 from borealis_engine.engines.postgres.statistics.source import PostgresStatistics
 from borealis_engine.engines.postgres.testing.primary import primary
-from borealis_engine.instance.agent.statistics.sequences import SequenceScan
-from borealis_engine.instance.agent.statistics.survey import measure_folders
+from borealis_engine.instance.agent.monitoring.statistics.sequences import SequenceScan
+from borealis_engine.instance.agent.monitoring.statistics.survey import measure_folders
 from borealis_engine.testing.stalls import without_stall
 
 from tests.suites import FULL

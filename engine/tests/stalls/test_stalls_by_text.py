@@ -19,7 +19,7 @@ from borealis_engine.engines.postgres.hba import report_plaintext
 from borealis_engine.engines.postgres.proxy.logins import LoginParser
 from borealis_engine.engines.postgres.serverlog import RedoFailure, ServerLog
 from borealis_engine.engines.postgres.sql import active_sessions as postgres_sessions
-from borealis_engine.instance.agent.load.history import LoadHistory
+from borealis_engine.instance.agent.monitoring.history.load import LoadHistory
 from borealis_engine.instance.sql_engine.setup import Admission
 from borealis_engine.instance.sql_engine.values import ActiveSession
 from borealis_engine.offsite.audit.trail import LogTrail

@@ -9,8 +9,8 @@ import pytest
 from borealis_engine.contract.insights import CHUNK_S, KEPT_S, STEP_S, ChunkName, Figure, HistoryChunk
 from borealis_engine.contract.names import ROLE_GUEST, ROLE_INSTANCE
 from borealis_engine.contract.versions import Level
-from borealis_engine.instance.agent.insights.archive import OLDER, ChunkArchive
-from borealis_engine.instance.agent.insights.chunks import RecentChunks
+from borealis_engine.instance.agent.monitoring.history.archive import OLDER, ChunkArchive
+from borealis_engine.instance.agent.monitoring.history.chunks import RecentChunks
 from borealis_engine.storage.disk import insights as store
 from borealis_engine.storage.disk.insights import BLOCK, FOLDER, LARGEST, ChunkFiles
 from borealis_engine.storage.disk.testing import FakeDisk

@@ -167,7 +167,8 @@ def test_private_blobs_are_gone_before_an_image_is_refused_or_the_volume_is_read
         > choose_yield_mark(size, 0)
         > max(PAGES_STAY_OFF * choose_reserve(size), size / 20)
     )
-    assert choose_yield_mark(size, 100e6) - choose_yield_mark(size, 0) > 1.5 * 1.5 * 100e6  # see `agent.free_space`
+    # See `agent.writer.free_space`
+    assert choose_yield_mark(size, 100e6) - choose_yield_mark(size, 0) > 1.5 * 1.5 * 100e6
 
 
 def test_the_rate_of_the_log_is_the_fastest_recent_one_and_not_that_of_catching_up():

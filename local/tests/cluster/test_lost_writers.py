@@ -11,7 +11,7 @@ import pytest
 from borealis_engine.contract.names import ENV_RUN_DIR
 from borealis_engine.contract.status import Role
 from borealis_engine.engines.postgres.testing import place
-from borealis_engine.instance.agent.losses import KEPT
+from borealis_engine.instance.agent.failover.losses import KEPT
 from borealis_engine.service.host.signals import signal_all
 from borealis_local.ledger.drivers import FAILURES, connect
 from borealis_local.ledger.register import Access, find_anomalies

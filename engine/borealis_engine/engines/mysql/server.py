@@ -59,7 +59,7 @@ from borealis_engine.instance.cache.eviction import FindEvictable
 from borealis_engine.instance.images.starting_image import StartingImage
 from borealis_engine.instance.images.still_point import StillPoint
 from borealis_engine.instance.sql_engine.damage import DamageReports
-from borealis_engine.instance.sql_engine.fence import PageFence
+from borealis_engine.instance.sql_engine.rebase_guard import RebaseGuard
 from borealis_engine.instance.sql_engine.server import WhileClosed
 from borealis_engine.instance.sql_engine.server_certificate import CERTIFICATE, KEY, ServerCertificate
 from borealis_engine.instance.sql_engine.setup import MIB, InstanceSetup, Purpose, ServerConfiguration
@@ -111,7 +111,7 @@ class MysqlServer:
         self.find_evictable: FindEvictable = partial(
             find_evictable, find_unread=lambda: self.promotion.unread if self._running else None
         )
-        self.fence: PageFence | None = None  # each mysqld lays its pages out differently
+        self.rebase_guard: RebaseGuard | None = None  # each mysqld lays its pages out differently
         self.damage = DamageReports()
         self.stale_plan = asyncio.Event()  # never set: MySQL prepares a statement again by itself
         self.replay_failure = ""

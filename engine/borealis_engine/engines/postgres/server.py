@@ -22,7 +22,6 @@ from borealis_engine.engines.postgres.configuration_file import ConfigurationFil
 from borealis_engine.engines.postgres.damage import find_invalid_pages
 from borealis_engine.engines.postgres.extensions.descriptions import find_installation
 from borealis_engine.engines.postgres.extensions.parameters import list_replay_libraries
-from borealis_engine.engines.postgres.fence import PostgresFence
 from borealis_engine.engines.postgres.hba import report_plaintext
 from borealis_engine.engines.postgres.limits import INSUFFICIENT, Limits
 from borealis_engine.engines.postgres.log.feed import FeedServer
@@ -34,6 +33,7 @@ from borealis_engine.engines.postgres.log.standby_feedback import tell_feedback
 from borealis_engine.engines.postgres.log.wal_cache import WalCache, choose_share
 from borealis_engine.engines.postgres.postmaster import START_S, Postmaster, clear_sockets, is_ready
 from borealis_engine.engines.postgres.preload import LIBRARY
+from borealis_engine.engines.postgres.rebase_guard import PostgresRebaseGuard
 from borealis_engine.engines.postgres.serverlog import STALE_PLAN, CrashReport, RedoFailure
 from borealis_engine.engines.postgres.settings import PostgresConfiguration, command_line
 from borealis_engine.engines.postgres.slots import library as slot_library
@@ -51,7 +51,7 @@ from borealis_engine.instance.cache.space_limits import SpaceLimits
 from borealis_engine.instance.images.starting_image import StartingImage
 from borealis_engine.instance.images.still_point import StillPoint
 from borealis_engine.instance.sql_engine.damage import DamageReports
-from borealis_engine.instance.sql_engine.fence import PageFence
+from borealis_engine.instance.sql_engine.rebase_guard import RebaseGuard
 from borealis_engine.instance.sql_engine.server import WhileClosed
 from borealis_engine.instance.sql_engine.server_certificate import ServerCertificate
 from borealis_engine.instance.sql_engine.setup import InstanceSetup, Purpose, ServerConfiguration
@@ -105,7 +105,7 @@ class PostgresServer:
         self.slots = Slots(self.sql_address, lambda: self.file.current)
         self._statistics = PostgresStatistics(self.sql_address, data, lambda: self.slots.standing_session)
         self.statistics: StatisticsSource = self._statistics
-        self.fence: PageFence | None = PostgresFence(self.sql_address)
+        self.rebase_guard: RebaseGuard | None = PostgresRebaseGuard(self.sql_address)
         self.stale_plan = asyncio.Event()
         self.replay_failure = ""
         self._limits = Limits(data)

@@ -20,10 +20,10 @@ from borealis_engine.contract.status import InstanceStatus, Role
 from borealis_engine.contract.upgrade import DataVersion
 from borealis_engine.contract.versions import LOG_VERSIONS
 from borealis_engine.contract.volume import Epoch, Lsn, Member, format_lsn
-from borealis_engine.instance.agent.cache_report import CacheReport
-from borealis_engine.instance.agent.counters import Counters
-from borealis_engine.instance.agent.damage import REPAIR, DamageRepair
-from borealis_engine.instance.agent.only_copy import RESTART
+from borealis_engine.instance.agent.disk.damage import REPAIR, DamageRepair
+from borealis_engine.instance.agent.disk.only_copy import RESTART
+from borealis_engine.instance.agent.monitoring.cache_report import CacheReport
+from borealis_engine.instance.agent.monitoring.counters import Counters
 from borealis_engine.instance.agent.replay.crashes import ReplayCrashes
 from borealis_engine.instance.agent.replay.following import Following
 from borealis_engine.instance.agent.replay.limits import LimitWatch
@@ -31,7 +31,7 @@ from borealis_engine.instance.agent.replay.log_pin import LogPin
 from borealis_engine.instance.agent.replay.standstill import STILL_S
 from borealis_engine.instance.agent.replica import Replica
 from borealis_engine.instance.agent.role_state import RoleState
-from borealis_engine.instance.agent.tuning import Tuning
+from borealis_engine.instance.agent.settings.tuning import Tuning
 from borealis_engine.instance.cache.fetching.missing_pages import is_available
 from borealis_engine.instance.directory.data_directory import fits
 from borealis_engine.instance.images.image_choice import ImageChoice

@@ -25,32 +25,31 @@ from borealis_engine.contract.status import (
     Role,
 )
 from borealis_engine.contract.volume import Epoch, Lsn, VolumeConfig, format_lsn
-from borealis_engine.instance.agent import takeover
 from borealis_engine.instance.agent.attachment import OTHER_VERSION_S, Attachment, InstanceIdentity
-from borealis_engine.instance.agent.failures import outlast_failures
-from borealis_engine.instance.agent.keepers import Keepers
-from borealis_engine.instance.agent.libraries import Libraries
-from borealis_engine.instance.agent.losses import OwnLosses
-from borealis_engine.instance.agent.optional_tasks import OptionalTasks
-from borealis_engine.instance.agent.password_watch import PasswordWatch
-from borealis_engine.instance.agent.provision import Provision
-from borealis_engine.instance.agent.reading import serve_as_reader, start_replica_tasks
+from borealis_engine.instance.agent.failover import takeover
+from borealis_engine.instance.agent.failover.failures import outlast_failures
+from borealis_engine.instance.agent.failover.losses import OwnLosses
+from borealis_engine.instance.agent.failover.succession import Succession
+from borealis_engine.instance.agent.failover.writer_endpoint import REFUSING
+from borealis_engine.instance.agent.replay.reading import serve_as_reader, start_replica_tasks
 from borealis_engine.instance.agent.replica import Replica
 from borealis_engine.instance.agent.roles import Campaigning, InstanceRole, Reading, Writing
 from borealis_engine.instance.agent.serverless.auto_pause import AutoPause
-from borealis_engine.instance.agent.succession import Succession
+from borealis_engine.instance.agent.settings.libraries import Libraries
 from borealis_engine.instance.agent.supervisor import Supervisor
 from borealis_engine.instance.agent.switchover.closing import close_relayed_sessions
 from borealis_engine.instance.agent.switchover.preparation import Preparation
 from borealis_engine.instance.agent.switchover.resignation import Resignation
-from borealis_engine.instance.agent.takeover_record import record_takeover
 from borealis_engine.instance.agent.travel.backtrack import Backtracker
 from borealis_engine.instance.agent.travel.branching import Branching
 from borealis_engine.instance.agent.travel.first_attempts import FirstAttempts
 from borealis_engine.instance.agent.travel.origin import OpenOrigin
 from borealis_engine.instance.agent.travel.resync import Resync, find_resync_blocker
 from borealis_engine.instance.agent.upgrade.departure import Departure
-from borealis_engine.instance.agent.writer_endpoint import REFUSING
+from borealis_engine.instance.agent.writer.keepers import Keepers
+from borealis_engine.instance.agent.writer.optional_tasks import OptionalTasks
+from borealis_engine.instance.agent.writer.password_watch import PasswordWatch
+from borealis_engine.instance.agent.writer.provision import Provision
 from borealis_engine.instance.sql_engine.engine import SqlEngine
 from borealis_engine.instance.sql_engine.setup import InstanceSetup
 from borealis_engine.service.host.errors import OtherVersion, PromotionFailed, StandbyClosed, WritingUnsafe
@@ -516,7 +515,7 @@ class Instance:
             self.attachment.accompany(close_relayed_sessions(writer, closing, predecessor, self._identity.tls))
         counters.promotions += 1
         self.succession.note_promotion(elected.epoch)
-        record_takeover(self._setup.logs, elected.history, copied=self._first.has_source)
+        takeover.record_takeover(self._setup.logs, elected.history, copied=self._first.has_source)
         self._role = Writing(leadership=leadership, writer=writer, keepers=keepers, promoted=promoted)
         self._state.become(Role.WRITER, "", ready=True)
         return True

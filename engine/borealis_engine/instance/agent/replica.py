@@ -12,7 +12,7 @@ from contextlib import AsyncExitStack
 from typing import Final
 
 from borealis_engine.contract.volume import Lsn
-from borealis_engine.instance.agent.only_copy import OnlyCopy
+from borealis_engine.instance.agent.disk.only_copy import OnlyCopy
 from borealis_engine.instance.cache.fetching.page_faults import PageFaults
 from borealis_engine.instance.cache.fetching.wrapped_calls import require_wrapped
 from borealis_engine.instance.cache.page_cache import PageCache

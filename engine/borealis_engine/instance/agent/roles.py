@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from typing import TypeAlias
 
 from borealis_engine.contract.status import InstanceStatus, PromotionTimes
-from borealis_engine.instance.agent.keepers import Keepers
+from borealis_engine.instance.agent.writer.keepers import Keepers
 from borealis_engine.instance.sql_engine.writer import Writer
 from borealis_engine.volume.client.log.leadership import Leadership
 

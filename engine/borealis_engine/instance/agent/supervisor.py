@@ -11,6 +11,7 @@ from typing import Final, Protocol
 from borealis_engine.instance.agent.attachment import Attachment
 from borealis_engine.service.host.errors import InstanceError
 from borealis_engine.volume.client.errors import Cause, VolumeError
+from borealis_engine.volume.transport.tasks import await_event
 
 log = logging.getLogger(__name__)
 AGAIN_S: Final = 0.1  # seconds before the next incarnation; doubled after each one in a row that did not serve
@@ -67,9 +68,8 @@ class Supervisor:
         """Start a server, and run the instance until it stops. Return whether the stop was expected, and its cause."""
         self._attachment.state.begin_incarnation()
         serving = asyncio.create_task(self._role.serve(), name="the agent")
-        stop = asyncio.create_task(stopping.wait())
         try:
-            await asyncio.wait({serving, stop}, return_when=asyncio.FIRST_COMPLETED)
+            await await_event(stopping, serving)
             if not serving.done():
                 await self._role.drain(serving)
         finally:
@@ -78,8 +78,7 @@ class Supervisor:
             if not expected:
                 log.error("the agent failed with an unexpected error and will exit", exc_info=error)
             serving.cancel()
-            stop.cancel()
-            await asyncio.gather(serving, stop, return_exceptions=True)
+            await asyncio.gather(serving, return_exceptions=True)
             cause = getattr(error, "cause", Cause.OTHER) if error else Cause.STOPPED
             await self._role.end(str(error) if error else "stopping", cause)
         return expected, cause

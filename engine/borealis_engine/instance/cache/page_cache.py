@@ -22,7 +22,7 @@ from borealis_engine.instance.cache.fetching.tracked_files import TrackedFile, T
 from borealis_engine.instance.cache.file_survey import SpillableFiles
 from borealis_engine.instance.cache.file_tracking import FileTracking
 from borealis_engine.instance.cache.page_states import PageStates
-from borealis_engine.instance.cache.rebase import Fence, Rebase
+from borealis_engine.instance.cache.rebase import Rebase, WriteCut
 from borealis_engine.instance.cache.space_requests import answer_space_requests
 from borealis_engine.instance.cache.spill_store import OpenSpill, SpillStore
 from borealis_engine.instance.cache.spilled_pages import SpilledPages
@@ -75,7 +75,7 @@ class PageCache:
         self._tracking = FileTracking(self.faults, self._states, SpillableFiles(files.map.data, rules))
         self._keeper = CacheKeeper(self.faults, self.spilled, self._eviction, self._tracking)
         self._keeping: asyncio.Task[None] | None = None  # within `serve`, until `freeze`
-        self._fence: Fence | None = None  # the last one
+        self._cut: WriteCut | None = None  # the last one
         self._is_closed = False
         self._is_loaded = False
 
@@ -277,30 +277,30 @@ class PageCache:
         """Wait until the agent can write `size` bytes to the disk. Raise OSError if no more pages can be evicted."""
         await self.faults.await_space(size)
 
-    async def begin_fence(self, *, exact: bool = False) -> Fence:
+    async def begin_cut(self, *, exact: bool = False) -> WriteCut:
         """Start recording which pages are written, so that `rebase` can later take all others from a newer page image.
 
         This invalidates the result of any earlier call. `exact` means that the server is paused, and that the image
         will contain exactly the bytes that the files have now.
         """
         async with self._files.lock:
-            self.faults.deferred.begin_fence()
-            self._fence = Fence(files=await self._tracking.survey(tracks=True), is_exact=exact)
+            self.faults.deferred.begin_cut()
+            self._cut = WriteCut(files=await self._tracking.survey(tracks=True), is_exact=exact)
             await self._eviction.collect()
             self._states.cut()
-            return self._fence
+            return self._cut
 
-    async def rebase(self, fence: Fence, image: LaterImage) -> None:
+    async def rebase(self, cut: WriteCut, image: LaterImage) -> None:
         """Switch to the newer page image `image` as the source of pages, so that the older one is no longer needed.
 
-        `fence` is the record of page writes that `begin_fence` started. Pages written since then are not taken from
+        `cut` is the record of page writes that `begin_cut` started. Pages written since then are not taken from
         `image`. Raise BlobUnavailable, ManifestMalformed or OSError, after which the older image is still in use.
         """
-        assert fence is self._fence, "a later fence has ended this one"
+        assert cut is self._cut, "a later cut has ended this one"
         tree = await read_tree(image.manifest, image.read, image.keys)
         if (old := self.faults.sources.image) is not None:
             tree.nodes.share_cache(old.tree.nodes)
-        await Rebase(self.faults, self._states, self._eviction, self._rules, fence).run(image, tree)
+        await Rebase(self.faults, self._states, self._eviction, self._rules, cut).run(image, tree)
 
     async def recall_spilled(self) -> None:
         """Move the spilled pages back to the disk if only a few remain, which frees their blobs.

@@ -1,6 +1,6 @@
 """Switches a data directory to a newer page image as its source of pages, which frees spilled pages and the old image.
 
-First the set of files is recorded (`Fence`), and from then on every write to their pages is tracked. All other pages
+First the set of files is recorded (`WriteCut`), and from then on every write to their pages is tracked. All other pages
 may come from an image that was made later: the caller guarantees that its pages are equivalent to the local ones
 (decision 126).
 
@@ -29,7 +29,7 @@ from borealis_engine.volume.proto.pages import EXTENT_PAGES, PAGE
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Fence:
+class WriteCut:
     """A snapshot of the disk cache's files, taken when it starts recording writes before a switch of page images.
 
     Pages of these files that are not written afterwards can be fetched from the newer image.
@@ -43,13 +43,13 @@ class Rebase:
     """One switch of a data directory from its current page image to a newer one."""
 
     def __init__(
-        self, faults: PageFaults, states: PageStates, eviction: Eviction, rules: FileRules, fence: Fence
+        self, faults: PageFaults, states: PageStates, eviction: Eviction, rules: FileRules, cut: WriteCut
     ) -> None:
         self._faults = faults
         self._states = states
         self._eviction = eviction
         self._rules = rules
-        self._fence = fence
+        self._cut = cut
         self._prepared = set[TrackedFile]()
         self._pages: dict[TrackedFile, int] = {}  # how many leading pages of each file the new image can supply
 
@@ -68,7 +68,7 @@ class Rebase:
         async with deferred.lock:
             await self._prepare(new)
             await self._change(new)
-            deferred.end_fence(present)
+            deferred.end_cut(present)
 
     async def _prepare(self, new: ImagePages) -> None:
         """Prepare the cached files for the switch to the page image `new`, except those that an earlier call prepared.
@@ -77,10 +77,10 @@ class Rebase:
         """
         old = self._faults.sources.image
         sizes = dict(old.sizes) if old else {}
-        fenced = {**(self._faults.deferred.since_fence or {}), **self._fence.files}
-        fresh = (fenced.keys() | sizes.keys()) - self._prepared
+        tracked = {**(self._faults.deferred.since_cut or {}), **self._cut.files}
+        fresh = (tracked.keys() | sizes.keys()) - self._prepared
         self._prepared |= fresh
-        await new.tree.nodes.load_large(self._match_files(new, fenced, fresh))
+        await new.tree.nodes.load_large(self._match_files(new, tracked, fresh))
         await each_in_parallel(await in_thread(self._find_left_behind, sizes, fresh), self._copy_out)
 
     async def _change(self, new: ImagePages) -> None:
@@ -95,12 +95,12 @@ class Rebase:
                     await asyncio.sleep(0)
 
     def _match_files(
-        self, new: ImagePages, fenced: Mapping[TrackedFile, tuple[str, int]], files: Set[TrackedFile]
+        self, new: ImagePages, tracked: Mapping[TrackedFile, tuple[str, int]], files: Set[TrackedFile]
     ) -> Lookup[None]:
-        chosen = {file: fenced[file] for file in files if file in fenced}
+        chosen = {file: tracked[file] for file in files if file in tracked}
         sizes = yield from new.tree.find_sizes([path for path, _ in chosen.values()])
         for file, (path, size) in chosen.items():
-            if path in sizes and (self._fence.is_exact or self._may_rebase(file, path)):
+            if path in sizes and (self._cut.is_exact or self._may_rebase(file, path)):
                 new.add(file, path, sizes[path])
                 self._pages[file] = min(size, sizes[path]) // PAGE
 
@@ -138,9 +138,9 @@ class Rebase:
     def _adopt(self, extent: Extent) -> None:
         """Mark an extent's pages as available from the new page image, and release their spilled copies.
 
-        Pages that the server has written since write tracking began (the fence) are excluded.
+        Pages that the server has written since write tracking began (the cut) are excluded.
         """
         file, number = extent
         count = self._pages.get(file, 0)
-        if count > 1 or self._fence.is_exact:  # a file of one page may be a sequence, which is higher after replay
+        if count > 1 or self._cut.is_exact:  # a file of one page may be a sequence, which is higher after replay
             self._states.adopt(extent, find_below(count, number))

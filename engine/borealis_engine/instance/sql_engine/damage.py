@@ -1,4 +1,4 @@
-"""Pages that the server log reports as corrupt. A user can forge such a message, so `agent.damage` verifies them."""
+"""Pages that the server log reports as corrupt. Users can forge that message, so `agent.disk.damage` verifies them."""
 
 from collections import deque
 from dataclasses import dataclass

@@ -1,8 +1,8 @@
 """The interface for the steps by which a replica becomes writable.
 
-`agent.takeover` calls them in this order: `replay_to`, `connect_writer`, `end_recovery`, and then `Writer.stream_log`
-and `Writer.prove_writable`. It cancels a step when the leadership ends. Point-in-time recovery calls only
-`end_recovery`, and its server never sends log to a volume.
+`agent.failover.takeover` calls them in this order: `replay_to`, `connect_writer`, `end_recovery`, and then
+`Writer.stream_log` and `Writer.prove_writable`. It cancels a step when the leadership ends. Point-in-time recovery
+calls only `end_recovery`, and its server never sends log to a volume.
 """
 
 from typing import Protocol

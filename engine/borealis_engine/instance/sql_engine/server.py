@@ -20,8 +20,8 @@ from borealis_engine.contract.volume import Lsn
 from borealis_engine.instance.cache.eviction import FindEvictable
 from borealis_engine.instance.images.still_point import StillPoint
 from borealis_engine.instance.sql_engine.damage import DamageReports
-from borealis_engine.instance.sql_engine.fence import PageFence
 from borealis_engine.instance.sql_engine.promotion import Promotion
+from borealis_engine.instance.sql_engine.rebase_guard import RebaseGuard
 from borealis_engine.instance.sql_engine.setup import ServerConfiguration
 from borealis_engine.instance.sql_engine.statistics import StatisticsSource
 from borealis_engine.instance.sql_engine.values import (
@@ -45,7 +45,7 @@ class Server(Protocol):
     damage: DamageReports  # receives the pages that the server log reports as corrupt
     statistics: StatisticsSource  # only of a server with clients
     find_evictable: FindEvictable  # leaves out the parts of spillable files that the agent reads from the disk
-    fence: PageFence | None  # for re-basing; None if a page image's pages can never replace the server's own
+    rebase_guard: RebaseGuard | None  # for re-basing; None if a page image's pages can never replace the server's own
 
     @property
     def process(self) -> ServerProcess:

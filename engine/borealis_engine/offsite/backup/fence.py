@@ -14,7 +14,7 @@ from typing import Final
 
 from borealis_engine.contract.volume import Lsn, format_lsn
 from borealis_engine.instance.agent.attachment import InstanceIdentity
-from borealis_engine.instance.agent.takeover import campaign
+from borealis_engine.instance.agent.failover.takeover import campaign
 from borealis_engine.volume.client.errors import ImageNotMade, LeadershipEnded
 from borealis_engine.volume.client.log.leadership import Leadership
 from borealis_engine.volume.client.log.log_format import LogFormat

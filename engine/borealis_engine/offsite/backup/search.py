@@ -4,7 +4,7 @@ from functools import partial
 from pathlib import Path
 
 from borealis_engine.contract.backup import BackupPlace
-from borealis_engine.instance.agent.search.stretches import SearchStart
+from borealis_engine.instance.agent.undo.search.stretches import SearchStart
 from borealis_engine.instance.images.starting_image import StartingImage
 from borealis_engine.offsite.backup.origin import BackupLog, BackupOrigin
 from borealis_engine.offsite.backup.store.contents import Contents, Restorable

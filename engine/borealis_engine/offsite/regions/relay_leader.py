@@ -10,7 +10,7 @@ from typing import Final
 
 from borealis_engine.contract.volume import Lsn, VolumeConfig, format_lsn
 from borealis_engine.instance.agent.attachment import InstanceIdentity
-from borealis_engine.instance.agent.takeover import campaign
+from borealis_engine.instance.agent.failover.takeover import campaign
 from borealis_engine.offsite.regions.own_volume import OwnVolume
 from borealis_engine.volume.client.errors import ImageNotMade, LeadershipEnded
 from borealis_engine.volume.client.log.leadership import Leadership

@@ -5,7 +5,7 @@ the agent does. So a library preloaded into the server (preload/lease.c) checks 
 
 The same shared memory keeps clients out until the instance has caught up. A Service may still route to the pod from
 before a restart, and the server itself would admit sessions as soon as its data is consistent. It also keeps
-them out of a former writer (`agent.writer_endpoint`).
+them out of a former writer (`agent.failover.writer_endpoint`).
 """
 
 import struct

@@ -13,8 +13,8 @@ from typing import Final
 from borealis_engine.contract.volume import Epoch, Member, MemberId
 from borealis_engine.volume.client.connections import Connections
 from borealis_engine.volume.client.members import Members
+from borealis_engine.volume.client.spilling.copy_index import CopyIndex
 from borealis_engine.volume.client.spilling.copying import Copier
-from borealis_engine.volume.client.spilling.ledger import Ledger
 from borealis_engine.volume.client.spilling.protection import Protector
 from borealis_engine.volume.client.spilling.reading import SpillReader, name_blob
 from borealis_engine.volume.client.spilling.renewal import Renewal
@@ -46,10 +46,10 @@ class SpillClient:
             raise ValueError(f"{lease!r} is not the name of a lease: use 1 to 64 letters, digits, '-' and '_'")
         self.lease = lease or secrets.token_hex(16)
         self._connections = Connections(members)
-        self._ledger = Ledger(self.lease, self._renew_on)
-        self._reader = SpillReader(self._ledger, self._connections, zone=zone)
-        self._copier = Copier(self._ledger, self._connections, self._reader, zone=zone)
-        self._protector = Protector(self._ledger, self._connections)
+        self._index = CopyIndex(self.lease, self._renew_on)
+        self._reader = SpillReader(self._index, self._connections, zone=zone)
+        self._copier = Copier(self._index, self._connections, self._reader, zone=zone)
+        self._protector = Protector(self._index, self._connections)
         self._renewals: dict[MemberId, tuple[Renewal, asyncio.Task[None]]] = {}
         self._copying: asyncio.Task[None] | None = None
         self._is_closed = False
@@ -62,7 +62,7 @@ class SpillClient:
     @property
     def is_whole(self) -> bool:
         """Whether each blob has a copy that is not known to be deleted, on a node that is not long unreachable."""
-        return not self._ledger.find_unreadable().difference(self._copier.uploading)
+        return not self._index.find_unreadable().difference(self._copier.uploading)
 
     async def protect(self, epoch: Epoch, image: str = "") -> None:
         """Have the storage nodes keep all blobs, and the page image `image`, for the writer of `epoch`.
@@ -82,13 +82,13 @@ class SpillClient:
         if not blob:
             raise ValueError("a private blob cannot be empty")
         name = await name_blob(blob)
-        is_new = name not in self._ledger.sizes
-        self._ledger.sizes[name] = len(blob)
+        is_new = name not in self._index.sizes
+        self._index.sizes[name] = len(blob)
         try:
             await self._copier.store(name, blob, for_replay=for_replay)
         except BaseException:
             if is_new and name not in self._copier.uploading:
-                self._ledger.release(name)
+                self._index.release(name)
             raise
         return name
 
@@ -98,14 +98,14 @@ class SpillClient:
 
     def release(self, name: str) -> None:
         """Let the storage nodes delete a blob. This does not wait for them."""
-        self._ledger.release(name)
+        self._index.release(name)
 
     def dump(self) -> str:
         """Serialize which storage nodes hold each spilled blob, so that a later client can `load` the list.
 
         That client must use the same `lease`, the ID under which the nodes keep the blobs.
         """
-        return self._ledger.dump()
+        return self._index.dump()
 
     def load(self, text: str) -> None:
         """Take over the spilled blobs that an earlier client listed with `dump`. This requires a running event loop.
@@ -113,7 +113,7 @@ class SpillClient:
         Any other blobs that those storage nodes hold under the same lease ID are deleted. Raise ValueError if the text
         is malformed, or was written for another lease ID.
         """
-        self._ledger.load(text)
+        self._index.load(text)
 
     async def aclose(self, *, keep: bool = False) -> None:
         """Close the client, and delete its spilled blobs. With `keep`, they remain until their lease expires."""
@@ -123,7 +123,7 @@ class SpillClient:
         await self._reader.aclose()
         try:
             if not keep:
-                nodes = [node for node in self._connections.config.storage_nodes if node.id in self._ledger.hosts]
+                nodes = [node for node in self._connections.config.storage_nodes if node.id in self._index.hosts]
                 await asyncio.gather(*map(self._end_lease, nodes))
         finally:
             self._connections.close()
@@ -138,9 +138,9 @@ class SpillClient:
         if self._copying is None:
             self._copying = start_task(self._copier.keep_copies(), "the copying of spilled pages")
         if id not in self._renewals or self._renewals[id][1].done():
-            renewal = Renewal(id, self._ledger, self._connections, self._copier.uploading)
+            renewal = Renewal(id, self._index, self._connections, self._copier.uploading)
             self._renewals[id] = renewal, start_task(renewal.run(), "the renewal of the lease of spilled pages")
-        if self._ledger.hosts[id].untold:
+        if self._index.hosts[id].untold:
             self._renewals[id][0].changed.set()
 
     async def _end_lease(self, member: Member) -> None:

@@ -82,6 +82,15 @@ async def race(*tasks: asyncio.Task[Any]) -> set[asyncio.Task[Any]]:
     return done
 
 
+async def await_event(event: asyncio.Event, *ends: asyncio.Future[Any]) -> None:
+    """Wait until `event` is set or one of `ends` is done. Unlike `race`, this leaves `ends` running."""
+    waiting = asyncio.create_task(event.wait())
+    try:
+        await asyncio.wait({waiting, *ends}, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        waiting.cancel()
+
+
 def watch_job(job: Future[None], name: str) -> None:
     """Report a fault if a thread pool job raises. The next successful job of the same name clears it."""
 

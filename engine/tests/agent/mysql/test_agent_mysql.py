@@ -32,7 +32,7 @@ PARAMETERS = {"borealis_compare_seconds": "1", "time_zone": "Europe/Berlin", "ma
 CONSTANTS = {
     "engines.mysql.log.applier.RETRY_S": 0.5,
     "engines.mysql.log.applier.PATIENCE_S": 1.0,
-    "instance.agent.provision.EVERY_S": 0.5,
+    "instance.agent.writer.provision.EVERY_S": 0.5,
 }
 AROUND_THE_VOLUME = (
     "set sql_log_bin = 0", "set global sync_binlog = 0", "set binlog_row_image = 'minimal'", "stop replica",

@@ -9,7 +9,7 @@ import pytest
 from borealis_engine.contract import names
 from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.status import Role, Turn
-from borealis_engine.instance.agent.damage import OF_VOLUME, REPAIR, UNLOGGED
+from borealis_engine.instance.agent.disk.damage import OF_VOLUME, REPAIR, UNLOGGED
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import Agent, ask
 from borealis_engine.volume.proto.pages import PAGE

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from borealis_engine.contract import names
 from borealis_engine.contract.status import WRITING, DatabaseSpec, Role, Turn
-from borealis_engine.instance.agent.succession import WRITER_MIB
+from borealis_engine.instance.agent.failover.succession import WRITER_MIB
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import Agent
 

@@ -32,7 +32,10 @@ ROUNDS = 20
 SETTINGS = {names.ENV_SETTINGS: Settings(parameters={"shared_buffers": "32MB"}).to_json()}
 REQUESTS_S = (2.0, 6.0, 14.0, 30.0, 60.0)
 SETTLED_S = REQUESTS_S[-1] + 2 * ATTACH_S  # each request makes an image, and the one before stays for ATTACH_S
-CONSTANTS = HURRIED | {"instance.agent.rebasing.LOOK_S": 0.5, "instance.agent.rebasing.REQUESTS_S": REQUESTS_S}
+CONSTANTS = HURRIED | {
+    "instance.agent.disk.rebasing.LOOK_S": 0.5,
+    "instance.agent.disk.rebasing.REQUESTS_S": REQUESTS_S,
+}
 LOAD = f"""
     insert into t select i, 0, (select string_agg(md5(i || ' ' || k), '') from generate_series(1, 16) k)
     from generate_series(1, {ROWS}) i

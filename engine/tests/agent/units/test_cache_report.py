@@ -4,9 +4,9 @@ import asyncio
 from dataclasses import replace
 
 from borealis_engine.contract.status import InstanceStatus, Role
-from borealis_engine.instance.agent.cache_report import CacheReport, describe_cache
-from borealis_engine.instance.agent.counters import Counters
-from borealis_engine.instance.agent.metrics import make_registry
+from borealis_engine.instance.agent.monitoring.cache_report import CacheReport, describe_cache
+from borealis_engine.instance.agent.monitoring.counters import Counters
+from borealis_engine.instance.agent.monitoring.metrics import make_registry
 from borealis_engine.instance.cache.page_cache import CacheUsage
 
 BEFORE = CacheUsage(

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 from borealis_engine.engines.postgres.damage import find_invalid_pages
-from borealis_engine.instance.agent import damage
-from borealis_engine.instance.agent.damage import DamagedContent, Replacements, find_blocker, identify
+from borealis_engine.instance.agent.disk import damage
+from borealis_engine.instance.agent.disk.damage import DamagedContent, Replacements, find_blocker, identify
 from borealis_engine.instance.sql_engine.damage import DamagedPage, Harm
 from borealis_engine.volume.proto.pages import PAGE
 

@@ -3,7 +3,7 @@
 from unittest.mock import AsyncMock, Mock
 
 import pytest
-from borealis_engine.instance.agent import only_copy
+from borealis_engine.instance.agent.disk import only_copy
 from borealis_engine.instance.agent.travel import resync
 from borealis_engine.service.host.errors import DirectoryDamaged
 from borealis_engine.volume.client.errors import BlobAbsent, BlobsLost, BlobUnavailable, SpillUnreachable

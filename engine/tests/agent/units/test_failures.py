@@ -6,8 +6,8 @@ import pytest
 from borealis_engine.contract.failures import SPARING_S, WriterFailure, choose_pause
 from borealis_engine.contract.status import Turn
 from borealis_engine.engines.postgres.serverlog import CrashReport
-from borealis_engine.instance.agent import failures
-from borealis_engine.instance.agent.failures import EpochWatch, OwnFailures, choose_turn
+from borealis_engine.instance.agent.failover import failures
+from borealis_engine.instance.agent.failover.failures import EpochWatch, OwnFailures, choose_turn
 from borealis_engine.volume.client.errors import Cause
 
 FIRST = Turn(allowed=True, places=3)

@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 from borealis_engine.contract.volume import Lsn
-from borealis_engine.instance.agent.free_space import (
+from borealis_engine.instance.agent.writer.free_space import (
     BACK,
     FASTEST,
     HEADROOM,

@@ -5,8 +5,8 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 from borealis_engine.contract.volume import Generation, Lsn, VolumeConfig
-from borealis_engine.instance.agent import free_space
 from borealis_engine.instance.agent.attachment import Attachment, InstanceIdentity
+from borealis_engine.instance.agent.writer import free_space
 from borealis_engine.instance.sql_engine.setup import InstanceSetup
 from borealis_engine.service.host.disk_space import DiskSpace
 from borealis_engine.volume.client.errors import Cause

@@ -11,11 +11,11 @@ from borealis_engine.contract.load import HIDDEN, Load
 from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.statistics import ServerFigures, ServerTotals, StatisticsReport
 from borealis_engine.contract.status import Role
-from borealis_engine.instance.agent.counters import Counters
-from borealis_engine.instance.agent.insights.chunks import FINISHED, NAMES, RecentChunks
-from borealis_engine.instance.agent.insights.figures import CounterRates, FigureReader
-from borealis_engine.instance.agent.insights.queries import InsightQueries, are_statements_public
-from borealis_engine.instance.agent.insights.recorder import HistoryRecorder
+from borealis_engine.instance.agent.monitoring.counters import Counters
+from borealis_engine.instance.agent.monitoring.history.chunks import FINISHED, NAMES, RecentChunks
+from borealis_engine.instance.agent.monitoring.history.figures import CounterRates, FigureReader
+from borealis_engine.instance.agent.monitoring.history.queries import InsightQueries, are_statements_public
+from borealis_engine.instance.agent.monitoring.history.recorder import HistoryRecorder
 from borealis_engine.instance.sql_engine.values import ActiveSession
 from borealis_engine.service.host.usage import measure_container
 from borealis_engine.storage.disk.insights import LARGEST

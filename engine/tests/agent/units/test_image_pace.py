@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 from borealis_engine.contract.volume import Member, VolumeConfig
 from borealis_engine.instance.agent.imaging.image_pace import ImagePace
-from borealis_engine.instance.agent.write_limit import choose_allowed_backlog
+from borealis_engine.instance.agent.writer.write_limit import choose_allowed_backlog
 from borealis_engine.instance.images.replay_rate import MIB, ReplayRate
 
 MEMBERS = tuple(Member(id=f"m{n}", name=f"n{n}", zone="abc"[n % 3], weight=50) for n in range(6))

@@ -1,6 +1,6 @@
 """When a writer asks for page images after a load."""
 
-from borealis_engine.instance.agent.rebasing import ImageRequests
+from borealis_engine.instance.agent.disk.rebasing import ImageRequests
 
 
 def list_requests(spilled_until: int) -> list[int]:

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 import pytest
 from borealis_engine.contract.load import NONE, OTHER, STEP_S, STEPS, TOP, Load, LoadReport
 from borealis_engine.contract.settings import Settings
-from borealis_engine.instance.agent.load import sampler
-from borealis_engine.instance.agent.load.history import LEXED, NAMES, LoadHistory
+from borealis_engine.instance.agent.monitoring.history import sampler
+from borealis_engine.instance.agent.monitoring.history.load import LEXED, NAMES, LoadHistory
 from borealis_engine.instance.sql_engine.values import ActiveSession
 from borealis_engine.service.host.errors import SessionLost
 

@@ -8,10 +8,10 @@ import pytest
 from borealis_engine.contract.load import HIDDEN
 from borealis_engine.contract.status import Role
 from borealis_engine.engines.postgres.sql.active_sessions import hide_literals
-from borealis_engine.instance.agent import writer_endpoint
-from borealis_engine.instance.agent.losses import OwnLosses
+from borealis_engine.instance.agent.failover import writer_endpoint
+from borealis_engine.instance.agent.failover.losses import OwnLosses
+from borealis_engine.instance.agent.failover.writer_endpoint import KEPT, MOST_WAITS, WriterEndpoint
 from borealis_engine.instance.agent.role_state import RoleState
-from borealis_engine.instance.agent.writer_endpoint import KEPT, MOST_WAITS, WriterEndpoint
 from borealis_engine.instance.sql_engine.values import ActiveSession
 from borealis_engine.service.host import memory
 from borealis_engine.volume.client.errors import Cause

@@ -2,7 +2,7 @@
 
 import time
 
-from borealis_engine.instance.agent import optional_tasks
+from borealis_engine.instance.agent.writer import optional_tasks
 
 
 async def test_a_task_starts_after_the_logins_without_counting_as_suspended(monkeypatch):

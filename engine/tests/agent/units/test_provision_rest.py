@@ -8,8 +8,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 from borealis_engine.contract.status import DatabaseSpec
-from borealis_engine.instance.agent import provision
-from borealis_engine.instance.agent.provision import Provision
+from borealis_engine.instance.agent.writer import provision
+from borealis_engine.instance.agent.writer.provision import Provision
 from borealis_engine.service.host.errors import SpecInvalid, StatementFailed
 
 SPEC = DatabaseSpec(master_username="app", master_password="secret", database_name="", digest="d")

@@ -11,12 +11,12 @@ from borealis_engine.contract.statistics import MOST_DATABASES, STOP_AGE, Server
 from borealis_engine.contract.status import Role
 from borealis_engine.engines.postgres.serverlog import count_timeouts
 from borealis_engine.engines.postgres.statistics import figures as postgres_figures
-from borealis_engine.instance.agent.statistics import dangers, sampling, survey
-from borealis_engine.instance.agent.statistics.collected import CollectedStatistics
-from borealis_engine.instance.agent.statistics.context import CollectionContext
-from borealis_engine.instance.agent.statistics.sampling import FigureSampler
-from borealis_engine.instance.agent.statistics.sequences import BATCH, BATCHES, SequenceScan
-from borealis_engine.instance.agent.statistics.survey import measure_folders
+from borealis_engine.instance.agent.monitoring.statistics import dangers, sampling, survey
+from borealis_engine.instance.agent.monitoring.statistics.collected import CollectedStatistics
+from borealis_engine.instance.agent.monitoring.statistics.context import CollectionContext
+from borealis_engine.instance.agent.monitoring.statistics.sampling import FigureSampler
+from borealis_engine.instance.agent.monitoring.statistics.sequences import BATCH, BATCHES, SequenceScan
+from borealis_engine.instance.agent.monitoring.statistics.survey import measure_folders
 from borealis_engine.instance.sql_engine.statistics import (
     ClientGroup,
     Culprit,

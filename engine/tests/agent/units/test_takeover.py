@@ -5,7 +5,7 @@ from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
-from borealis_engine.instance.agent.takeover import take_over
+from borealis_engine.instance.agent.failover.takeover import take_over
 from borealis_engine.service.host.process import choose_grace
 from borealis_engine.volume.client.errors import Cause, LeadershipEnded
 

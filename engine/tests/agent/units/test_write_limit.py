@@ -1,7 +1,7 @@
 """The limit on a writer's log, against a model of the materializer."""
 
 import pytest
-from borealis_engine.instance.agent.write_limit import LEAST_RATE, STUCK_S, WriteLimit
+from borealis_engine.instance.agent.writer.write_limit import LEAST_RATE, STUCK_S, WriteLimit
 
 MIB = 1 << 20
 ALLOWED = 256 * MIB

@@ -10,7 +10,7 @@ from borealis_engine.contract.volume import Epoch, Generation, Lsn, Member, Memb
 from borealis_engine.engines.postgres.formats.pgwire import packet, render_xlog_data
 from borealis_engine.engines.postgres.formats.wal_format import WalFormat
 from borealis_engine.engines.postgres.log.logwriter import LogWriter
-from borealis_engine.instance.agent.takeover import campaign
+from borealis_engine.instance.agent.failover.takeover import campaign
 from borealis_engine.volume.client.errors import LeadershipEnded
 from borealis_engine.volume.client.log.leadership import Leadership
 from borealis_engine.volume.client.members import Members

@@ -16,7 +16,7 @@ from borealis_engine.contract.volume import Epoch
 from borealis_engine.engines.postgres.audit import collector
 from borealis_engine.engines.postgres.sql.database import apply_spec
 from borealis_engine.engines.postgres.testing.writer import make_writer
-from borealis_engine.instance.agent.tuning import Tuning
+from borealis_engine.instance.agent.settings.tuning import Tuning
 from borealis_engine.offsite.audit.trail import LogTrail
 from borealis_engine.testing import make_certificates
 from borealis_engine.testing.authority import SERVER

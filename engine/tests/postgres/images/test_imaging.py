@@ -24,10 +24,10 @@ from borealis_engine.engines.postgres.log.restartpoint import quiesced
 from borealis_engine.engines.postgres.page_checksums import sum_page
 from borealis_engine.engines.postgres.sql.session import read_recovery, session
 from borealis_engine.engines.postgres.testing import MemorySink, MemoryVolume
-from borealis_engine.instance.agent.counters import ImageCounters
 from borealis_engine.instance.agent.imaging import image_pace, imaging
 from borealis_engine.instance.agent.imaging.image_comparison import EVERYTHING, ComparisonPolicy, ImageComparison
 from borealis_engine.instance.agent.imaging.imaging import Imaging
+from borealis_engine.instance.agent.monitoring.counters import ImageCounters
 from borealis_engine.instance.agent.replica import Replica
 from borealis_engine.instance.directory.capture import Capture
 from borealis_engine.instance.directory.write_notes import WriteNotes

@@ -16,14 +16,14 @@ import pytest
 from borealis_engine.contract.names import SUPERUSER
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.engines.postgres.binaries import Binaries
-from borealis_engine.engines.postgres.fence import is_image_requested
 from borealis_engine.engines.postgres.image_files import FILES
+from borealis_engine.engines.postgres.rebase_guard import is_image_requested
 from borealis_engine.engines.postgres.sql.session import Session, rows, session
 from borealis_engine.engines.postgres.testing import MemoryVolume
 from borealis_engine.engines.postgres.testing.writer import make_writer
-from borealis_engine.instance.agent import damage, rebasing
-from borealis_engine.instance.agent.counters import Counters
-from borealis_engine.instance.agent.rebasing import Rebasing
+from borealis_engine.instance.agent.disk import damage, rebasing
+from borealis_engine.instance.agent.disk.rebasing import Rebasing
+from borealis_engine.instance.agent.monitoring.counters import Counters
 from borealis_engine.instance.agent.replica import Replica
 from borealis_engine.instance.cache import page_cache
 from borealis_engine.instance.cache.fetching.missing_pages import is_available
@@ -82,7 +82,7 @@ class Based:
         self.round: asyncio.Task[None] | None = None
 
     async def observe_activity(self):
-        activity = await self.replica.server.fence.observe_activity()
+        activity = await self.replica.server.rebase_guard.observe_activity()
         self.looks += 1
         return activity
 
@@ -132,7 +132,7 @@ class Scene:
         return await self.stack.enter_async_context(session(self.writer.server.sql_address))
 
     async def make_image(self) -> None:
-        await self.writer.server.fence.request_image()
+        await self.writer.server.rebase_guard.request_image()
         await self.maker.make_image(self.volume.end)
 
     async def offer_image(self) -> None:
@@ -337,7 +337,7 @@ async def test_a_prepared_transaction_holds_no_round(scene: Scene) -> None:
     assert await run(scene.writer, SUMS) == [(5000, 12502500, 10000)]
 
 
-async def test_an_image_that_begins_before_the_fence_is_not_used(scene: Scene) -> None:
+async def test_an_image_that_begins_before_the_cut_is_not_used(scene: Scene) -> None:
     await scene.make_image()
     await run(scene.writer, "update t set j = 1")
     await scene.based.begin()
@@ -397,9 +397,9 @@ async def test_an_image_of_another_history_is_not_used(scene: Scene) -> None:
 async def test_the_materializer_sees_a_request_until_it_has_made_the_image(scene: Scene, volume: MemoryVolume) -> None:
     standby = await scene.stack.enter_async_context(session(scene.maker.replica.server.sql_address))
     await scene.based.begin()
-    await scene.maker.replica.server.fence.request_image()
+    await scene.maker.replica.server.rebase_guard.request_image()
     assert not await is_image_requested(standby)
-    await scene.writer.server.fence.request_image()
+    await scene.writer.server.rebase_guard.request_image()
     await replayed(scene.maker.replica, Lsn(volume.end))
     assert await is_image_requested(standby)
     await scene.maker.make_image(volume.end)

@@ -11,8 +11,8 @@ from borealis_engine.engines.postgres import settings
 from borealis_engine.engines.postgres.sql.session import session
 from borealis_engine.engines.postgres.testing import MemoryVolume
 from borealis_engine.engines.postgres.testing.writer import make_writer
-from borealis_engine.instance.agent.reading import serve_as_reader
 from borealis_engine.instance.agent.replay import stall
+from borealis_engine.instance.agent.replay.reading import serve_as_reader
 from borealis_engine.instance.agent.replica import Replica
 from borealis_engine.testing.waiting import eventually
 

@@ -17,7 +17,7 @@ from borealis_engine.engines.postgres.testing import MemoryVolume, place
 from borealis_engine.engines.postgres.testing.lock_table import CREATE_LOCKABLE, render_filling
 from borealis_engine.engines.postgres.testing.writer import make_writer
 from borealis_engine.instance.agent.replica import Replica
-from borealis_engine.instance.agent.tuning import Tuning
+from borealis_engine.instance.agent.settings.tuning import Tuning
 from borealis_engine.service.host.account import choose_account
 from borealis_engine.service.host.errors import AttachFailed, ServerDied
 from borealis_engine.testing.programs import find_programs

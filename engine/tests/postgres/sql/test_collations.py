@@ -11,7 +11,7 @@ from borealis_engine.engines.postgres.sql.database import apply_spec
 from borealis_engine.engines.postgres.sql.provisioner import PostgresProvisioner
 from borealis_engine.engines.postgres.sql.session import session
 from borealis_engine.engines.postgres.testing.primary import primary
-from borealis_engine.instance.agent.provision import Provision
+from borealis_engine.instance.agent.writer.provision import Provision
 from borealis_engine.testing.waiting import eventually
 from borealis_engine.volume.proto.image import Image
 

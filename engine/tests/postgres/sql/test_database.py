@@ -19,8 +19,8 @@ from borealis_engine.engines.postgres.sql.master_role import keep_role
 from borealis_engine.engines.postgres.sql.provisioner import PostgresProvisioner
 from borealis_engine.engines.postgres.sql.session import SqlAddress, session
 from borealis_engine.engines.postgres.testing.primary import connect, primary
-from borealis_engine.instance.agent import provision
-from borealis_engine.instance.agent.provision import Provision
+from borealis_engine.instance.agent.writer import provision
+from borealis_engine.instance.agent.writer.provision import Provision
 from borealis_engine.service.host.errors import SpecInvalid
 from borealis_engine.volume.proto.image import Image
 

@@ -19,7 +19,7 @@ from borealis_engine.engines.postgres.log.checkpoints import (
     is_overdue,
 )
 from borealis_engine.engines.postgres.log.light_checkpoints import LightCheckpoints
-from borealis_engine.engines.postgres.sql.session import SqlAddress, rows, session
+from borealis_engine.engines.postgres.sql.session import SqlAddress, parse_integer, rows, session
 from borealis_engine.instance.images.full_volume import FullVolume
 from borealis_engine.instance.images.pace import TRICKLE, Rest
 from borealis_engine.instance.images.replay_rate import ASSUMED
@@ -105,7 +105,7 @@ class CheckpointKeeper:
     async def _count_transactions(self) -> int:
         async with session(self._sql_address) as connection:
             [(ended,)] = await rows(connection, "select pg_snapshot_xmax(pg_current_snapshot())::text")
-        return int(str(ended))
+        return parse_integer(ended)
 
     def _is_overdue(self, now: float, durable: Lsn) -> bool:
         # After half of max_wal_size, PostgreSQL has begun a checkpoint by itself

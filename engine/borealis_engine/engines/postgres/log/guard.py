@@ -11,7 +11,7 @@ check.
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Any, Final
+from typing import Final
 
 import psycopg
 
@@ -24,6 +24,7 @@ from borealis_engine.service.host.errors import PromotionFailed
 from borealis_engine.service.rest import sleep_or_rest
 from borealis_engine.volume.client.errors import Cause
 from borealis_engine.volume.client.log.leadership import Leadership
+from borealis_engine.volume.transport.tasks import await_event
 
 # Bound as a share of the lease; the guard may need it twice, and the writer's own lease ends at 0.8
 BOUND_SHARE: Final = 0.25
@@ -122,12 +123,7 @@ class Guard:
 
     async def _pause(self) -> None:
         await asyncio.sleep(REST_S)
-        given_up = asyncio.create_task(self._given_up.wait())
-        ends: set[asyncio.Future[Any]] = {given_up, sleep_or_rest(EVERY_S)}
-        try:
-            await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
-        finally:
-            given_up.cancel()
+        await await_event(self._given_up, sleep_or_rest(EVERY_S))
 
     async def _look(self, pending: bool) -> None:
         """Check synchronous replication once. If `pending`, also wait until all WAL flushed so far is durable."""

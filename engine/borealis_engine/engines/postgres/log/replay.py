@@ -5,9 +5,9 @@ from contextlib import suppress
 from typing import Final
 
 from borealis_engine.contract.volume import Lsn
-from borealis_engine.engines.postgres.fence import is_image_requested
 from borealis_engine.engines.postgres.log.feed import FeedServer
 from borealis_engine.engines.postgres.log.restartpoint import measure_replay
+from borealis_engine.engines.postgres.rebase_guard import is_image_requested
 from borealis_engine.engines.postgres.sql.session import (
     POLL_S,
     Session,

@@ -11,7 +11,7 @@ from contextlib import asynccontextmanager
 from typing import Final
 
 from borealis_engine.contract.volume import Lsn, parse_lsn
-from borealis_engine.engines.postgres.sql.session import Session, SqlAddress, persist, rows, sql_errors
+from borealis_engine.engines.postgres.sql.session import Session, SqlAddress, parse_integer, persist, rows, sql_errors
 from borealis_engine.instance.images.replay_rate import ReplayEffort
 from borealis_engine.instance.images.still_point import StillPoint
 from borealis_engine.service.host.errors import ServerDied
@@ -49,8 +49,8 @@ async def measure_replay(connection: Session) -> ReplayEffort:
     if not found:
         raise ServerDied("PostgreSQL's startup process has ended")
     [(startup, reads)] = found
-    running, queued = read_schedule(int(str(startup)))
-    return ReplayEffort(running=running, queued=queued, reads=int(str(reads)))
+    running, queued = read_schedule(parse_integer(startup))
+    return ReplayEffort(running=running, queued=queued, reads=parse_integer(reads))
 
 
 async def _make_restartpoint(connection: Session) -> StillPoint | None:

@@ -20,7 +20,7 @@ from borealis_engine.engines.postgres import directory
 from borealis_engine.engines.postgres.slots.library import NOTHING, SlotLibrary
 from borealis_engine.engines.postgres.slots.state_file import SlotState
 from borealis_engine.engines.postgres.slots.store import StoredSlot, delete_slots, put_slot, read_slots
-from borealis_engine.engines.postgres.sql.session import Session, SqlAddress, rows, session, sql_errors
+from borealis_engine.engines.postgres.sql.session import Session, SqlAddress, parse_integer, rows, session, sql_errors
 from borealis_engine.engines.postgres.sql.transaction_ids import with_transaction_id
 from borealis_engine.instance.preload.library_requests import serve_requests
 from borealis_engine.service.host.account import Account, make_private
@@ -159,7 +159,7 @@ class LastingSlots:
             inheritance,
             major=self._sql_address.major,
             wal_level=str(wal_level),
-            places=int(str(places)) - 1,
+            places=parse_integer(places) - 1,
         )
         if self.pin:
             await self.library.hold_wal(connection)

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from borealis_engine.contract.volume import Lsn
-from borealis_engine.engines.postgres.sql.session import Session, rows
+from borealis_engine.engines.postgres.sql.session import Session, parse_integer, rows
 from borealis_engine.service.host.errors import PromotionFailed
 from borealis_engine.service.host.shared_table import create_table
 
@@ -67,7 +67,7 @@ class SlotLibrary:
         So a checkpoint in progress could invalidate the newly loaded slots, and this method waits for it to finish.
         """
         [(size,)] = await rows(connection, _CONTROL_SIZE)
-        await self._take_step(connection, int(str(size)))
+        await self._take_step(connection, parse_integer(size))
         if not await rows(connection, _IS_IDLE):
             await connection.execute("checkpoint")
 

@@ -22,7 +22,14 @@ from borealis_engine.engines.postgres.extensions.parameters import PLUGINS, spli
 from borealis_engine.engines.postgres.settings import STANDBY_NAME, PostgresConfiguration
 from borealis_engine.engines.postgres.slots.lasting import Inheritance, LastingSlots
 from borealis_engine.engines.postgres.slots.store import STORED
-from borealis_engine.engines.postgres.sql.session import Session, SqlAddress, again_and_again, rows, session
+from borealis_engine.engines.postgres.sql.session import (
+    Session,
+    SqlAddress,
+    again_and_again,
+    parse_integer,
+    rows,
+    session,
+)
 from borealis_engine.instance.sql_engine.setup import MIB
 from borealis_engine.service.rest import sleep_or_rest
 
@@ -187,7 +194,7 @@ class Slots:
     async def _bound(self, connection: Session) -> None:
         found = await rows(connection, _OF_USERS)
         seen = list[SlotStatus]()
-        kept = {name: int(str(behind)) - self._measure_bridge(str(name)) for name, *_, behind in found}
+        kept = {name: parse_integer(behind) - self._measure_bridge(str(name)) for name, *_, behind in found}
         limit = choose_limit(self._configuration().slot_limit, kept=max(kept.values(), default=0), free=self._free())
         [(allowed,)] = await rows(connection, "select current_setting(%s, true)", (PLUGINS,))
         for name, database, plugin, active, is_lost, lag, is_unreported, _ in found:
@@ -197,7 +204,7 @@ class Slots:
                 database=str(database),
                 plugin=str(plugin),
                 active=bool(active),
-                lag=0 if is_lost else int(str(lag)),
+                lag=0 if is_lost else parse_integer(lag),
                 retained=0 if is_lost else max(kept[name], 0),
                 limit=limit,
                 lacks_plugin=bool(plugin) and allowed is not None and plugin not in split_libraries(str(allowed)),

@@ -6,7 +6,15 @@ from typing import Final, cast
 
 from borealis_engine.contract.names import SUPERUSER
 from borealis_engine.engines.postgres.formats.lexer import split_tokens
-from borealis_engine.engines.postgres.sql.session import AGENT, Session, SqlAddress, rows, session, sql_errors
+from borealis_engine.engines.postgres.sql.session import (
+    AGENT,
+    Session,
+    SqlAddress,
+    parse_integer,
+    rows,
+    session,
+    sql_errors,
+)
 from borealis_engine.instance.sql_engine.statement_shape import READ, Lexeme, decode_statement, render_shape
 from borealis_engine.instance.sql_engine.values import ActiveSession, SessionCounts, SessionState
 from borealis_engine.service.rest import is_resting
@@ -71,5 +79,5 @@ async def count_backends(connection: Session) -> SessionCounts:
     counted = await rows(connection, _COUNTS, (AGENT,))
     found = dict.fromkeys(SessionState, 0)
     for state, number, _ in counted:
-        found[STATES.get(str(state), SessionState.OTHER)] += int(str(number))
-    return SessionCounts(by_state=found, commits_waiting=sum(int(str(waiting)) for *_, waiting in counted))
+        found[STATES.get(str(state), SessionState.OTHER)] += parse_integer(number)
+    return SessionCounts(by_state=found, commits_waiting=sum(parse_integer(waiting) for *_, waiting in counted))

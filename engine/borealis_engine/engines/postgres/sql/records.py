@@ -8,7 +8,7 @@ upgrade copies the kinds of rows that must survive it (`CARRIED`) separately.
 from enum import StrEnum
 from typing import Final, NamedTuple
 
-from borealis_engine.engines.postgres.sql.session import Session, rows
+from borealis_engine.engines.postgres.sql.session import Session, parse_integer, rows
 
 
 class Subject(StrEnum):
@@ -59,7 +59,7 @@ async def read_records(connection: Session, kind: Subject, *, role: int | None =
         f"select key, value, role from {render_query(kind)} r where role = coalesce(%s::oid, role) order by role, key"
     )
     found = await rows(connection, query, (role,))
-    return [CatalogRecord(kind, str(key), str(value), int(str(oid))) for key, value, oid in found]
+    return [CatalogRecord(kind, str(key), str(value), parse_integer(oid)) for key, value, oid in found]
 
 
 async def put_record(connection: Session, record: CatalogRecord) -> None:

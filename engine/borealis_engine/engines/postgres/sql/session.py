@@ -185,6 +185,11 @@ async def rows(connection: Session, query: str, given: Params | None = None) -> 
     return found
 
 
+def parse_integer(value: object) -> int:
+    """Return a column of a row as an integer, whether the driver has delivered an int, a Decimal or text."""
+    return int(str(value))
+
+
 async def again_and_again(sql_address: SqlAddress, look: Callable[[Session], Awaitable[None]], every_s: float) -> None:
     """Call `look` with one session every `every_s` seconds, until cancelled. After an error a new session is opened."""
     backoff = Backoff(every_s)
@@ -208,7 +213,7 @@ async def read_recovery(connection: Session) -> RecoveryState:
         in_recovery=bool(in_recovery),
         receive=parse_lsn(str(receive)) if receive else Lsn(0),
         replay=parse_lsn(str(replay)) if replay else Lsn(0),
-        timeline=int(str(timeline)) if timeline else 0,
+        timeline=parse_integer(timeline) if timeline else 0,
     )
 
 

@@ -19,7 +19,7 @@ from psycopg import sql
 
 from borealis_engine.contract.statistics import STOP_AGE
 from borealis_engine.engines.postgres.sql.records import Subject, delete_records, read_records
-from borealis_engine.engines.postgres.sql.session import OWN_AGAIN, Session, SqlAddress, rows, session
+from borealis_engine.engines.postgres.sql.session import OWN_AGAIN, Session, SqlAddress, parse_integer, rows, session
 from borealis_engine.engines.postgres.sql.transaction_ids import with_transaction_id
 from borealis_engine.service.host.errors import ServerDied
 from borealis_engine.service.rest import next_event
@@ -73,7 +73,7 @@ async def _look(sql_address: SqlAddress, connection: Session, stopped_at: object
     None if transaction IDs are available.
     """
     [(age, now)] = await rows(connection, _AGE)
-    if int(str(age)) < STOP_AGE:
+    if parse_integer(age) < STOP_AGE:
         if await read_records(connection, Subject.FILLER):
             await delete_records(connection, Subject.FILLER)
         return None

@@ -15,7 +15,7 @@ from borealis_engine.contract.monitoring import MONITOR_ROLE, MetricQuery
 from borealis_engine.contract.names import SUPERUSER
 from borealis_engine.contract.statistics import ServerFigures
 from borealis_engine.engines.postgres.serverlog import count_timeouts
-from borealis_engine.engines.postgres.sql.session import Session, SqlAddress, rows, session, sql_errors
+from borealis_engine.engines.postgres.sql.session import Session, SqlAddress, parse_integer, rows, session, sql_errors
 from borealis_engine.engines.postgres.statistics import culprits, monitor
 from borealis_engine.engines.postgres.statistics.figures import (
     IS_VALID,
@@ -122,7 +122,7 @@ class PostgresStatistics:
         [(pid, _)] = self._temp_files.most_common(1)
         async with self._session() as connection:
             leaders = await rows(connection, "select coalesce(leader_pid, pid) from pg_stat_get_activity(%s)", (pid,))
-            return await culprits.find_session(connection, int(str(leaders[0][0]))) if leaders else None
+            return await culprits.find_session(connection, parse_integer(leaders[0][0])) if leaders else None
 
     async def list_databases(self) -> Mapping[str, str]:
         """Return the directory of each database. A database has only one, because users cannot create tablespaces."""

@@ -9,7 +9,7 @@ from borealis_engine.engines.postgres.extensions.descriptions import Installatio
 from borealis_engine.engines.postgres.extensions.parameters import add_parameters
 from borealis_engine.engines.postgres.settings import LIMITS
 from borealis_engine.engines.postgres.sql.records import Subject, read_records
-from borealis_engine.engines.postgres.sql.session import Session, rows
+from borealis_engine.engines.postgres.sql.session import Session, parse_integer, rows
 
 _EXTENSIONS: Final = """
     select extname, extversion, extname in (select name from pg_available_extensions) from pg_extension
@@ -40,7 +40,7 @@ class Needs:
             [(value,)] = await rows(connection, "select current_setting(%s)", (name,))
             self.parameters[name] = str(value)
         [(origins,)] = await rows(connection, _ORIGINS)
-        self.parameters[SLOTS] = str(DEFAULT_SLOTS + int(str(origins)))
+        self.parameters[SLOTS] = str(DEFAULT_SLOTS + parse_integer(origins))
         await connection.execute("checkpoint")
         if await rows(connection, _HAS_COMMIT_TIMES):
             self.parameters["track_commit_timestamp"] = "on"

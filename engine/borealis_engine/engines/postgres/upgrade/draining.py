@@ -15,7 +15,7 @@ from typing import Final
 from borealis_engine.contract.names import SUPERUSER
 from borealis_engine.engines.postgres.configuration_file import ConfigurationFile
 from borealis_engine.engines.postgres.slots.lasting import LastingSlots
-from borealis_engine.engines.postgres.sql.session import Session, SqlAddress, rows, session
+from borealis_engine.engines.postgres.sql.session import Session, SqlAddress, parse_integer, rows, session
 from borealis_engine.engines.postgres.upgrade.confirmation import LOOK_S, SLOTS, Confirmation
 from borealis_engine.service.host.errors import ConsumersBehind
 from borealis_engine.volume.client.log.leadership import Leadership
@@ -148,7 +148,7 @@ class _Drain:
             self._leadership.hold_log(held=True)
             [(latest,)] = await rows(connection, "select pg_current_xact_id()::text")
         own = saves + self._confirmation.messages - own_before
-        is_quiet = int(str(latest)) == int(str(marked)) + 1 + own
+        is_quiet = parse_integer(latest) == parse_integer(marked) + 1 + own
         self._leadership.hold_log(held=is_quiet)
         self.has_met_writes = not is_quiet
         return is_quiet

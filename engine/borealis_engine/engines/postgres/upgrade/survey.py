@@ -9,7 +9,7 @@ from borealis_engine.contract.volume import Lsn
 from borealis_engine.engines.postgres.extensions.descriptions import Installation
 from borealis_engine.engines.postgres.slots.store import StoredSlot, read_slots
 from borealis_engine.engines.postgres.sql.records import CARRIED, CatalogRecord, read_records
-from borealis_engine.engines.postgres.sql.session import OWN_AGAIN, Session, SqlAddress, rows, session
+from borealis_engine.engines.postgres.sql.session import OWN_AGAIN, Session, SqlAddress, parse_integer, rows, session
 from borealis_engine.engines.postgres.upgrade.statistics import DATABASES
 
 SHOWN: Final = 5  # names in one message
@@ -107,7 +107,7 @@ async def take_survey(sql_address: SqlAddress, origin: Lsn) -> ServerSurvey:
         async with session(sql_address, name) as connection:
             await connection.execute(OWN_AGAIN)
             databases[name] = await _survey_database(connection)
-            most = max(most, int(str((await rows(connection, "select count(*) from pg_class"))[0][0])))
+            most = max(most, parse_integer((await rows(connection, "select count(*) from pg_class"))[0][0]))
     return ServerSurvey(
         databases=databases,
         slots={name: slot for name, slot in slots.items() if slot.state.is_created and slot.origin == origin},
@@ -120,8 +120,8 @@ async def take_survey(sql_address: SqlAddress, origin: Lsn) -> ServerSurvey:
 async def _survey_database(connection: Session) -> DatabaseSurvey:
     sorted_by = await rows(connection, SORTED)
     return DatabaseSurvey(
-        extensions={str(name): int(str(owner)) for name, owner in await rows(connection, _EXTENSIONS)},
-        publications={str(name): int(str(owner)) for name, owner in await rows(connection, _PUBLICATIONS)},
+        extensions={str(name): parse_integer(owner) for name, owner in await rows(connection, _EXTENSIONS)},
+        publications={str(name): parse_integer(owner) for name, owner in await rows(connection, _PUBLICATIONS)},
         functions={str(text): bool(is_used) for text, is_used in await rows(connection, _OWN_FUNCTIONS)},
         orders={(str(index), str(collation)): str(version) for index, collation, version, _ in sorted_by if version},
         subscriptions=tuple(map(SubscriptionState._make, await rows(connection, _SUBSCRIPTIONS))),

@@ -18,13 +18,13 @@ from pathlib import Path
 from typing import Any, Final, Protocol, TypeAlias, TypeVar
 
 from borealis_engine.contract.volume import Epoch, Lsn, MemberId, VolumeConfig, format_lsn
-from borealis_engine.instance.agent.counters import ImageCounters
 from borealis_engine.instance.agent.imaging.image_comparison import ComparisonPolicy, ImageComparison
 from borealis_engine.instance.agent.imaging.image_pace import ImagePace
 from borealis_engine.instance.agent.imaging.image_space import ImageSpace
 from borealis_engine.instance.agent.imaging.own_rebase import OwnRebase
-from borealis_engine.instance.agent.write_limit import find_smallest_claim
-from borealis_engine.instance.cache.rebase import Fence
+from borealis_engine.instance.agent.monitoring.counters import ImageCounters
+from borealis_engine.instance.agent.writer.write_limit import find_smallest_claim
+from borealis_engine.instance.cache.rebase import WriteCut
 from borealis_engine.instance.directory.capture import Capture, Captured
 from borealis_engine.instance.directory.data_directory import DataDirectory
 from borealis_engine.instance.images.image_choice import newest_usable
@@ -103,7 +103,7 @@ class CapturedImage:
 
     point: ImagePoint
     captured: Captured
-    fence: Fence | None  # None unless the directory is to be re-based onto the image
+    cut: WriteCut | None  # None unless the directory is to be re-based onto the image
     paused: float  # seconds for which replay was paused
 
 
@@ -334,8 +334,8 @@ class Imaging:
                 self._captured_at = time.monotonic()
                 captured = await self._capture_checked(point)
                 await self._note_capture(captured, began)
-                fence = await self._rebase.begin_fence() if self._rebase else None
-                image = CapturedImage(point=point, captured=captured, fence=fence, paused=time.monotonic() - began)
+                cut = await self._rebase.begin_cut() if self._rebase else None
+                image = CapturedImage(point=point, captured=captured, cut=cut, paused=time.monotonic() - began)
                 self._publishing = asyncio.create_task(self._publish(image))
                 self.problem = NO_SPACE if self.is_refused else ""
                 self.saved = False
@@ -490,9 +490,9 @@ class Imaging:
             point.replay_rate / MIB,
             extra={"image": name, "epoch": point.epoch, "lsn": format_lsn(point.end)},
         )
-        if self._rebase is not None and image.fence is not None:
+        if self._rebase is not None and image.cut is not None:
             manifest = await asyncio.to_thread(parse_manifest, image.captured.manifest)
-            await self._rebase.rebase(image.fence, name, manifest)
+            await self._rebase.rebase(image.cut, name, manifest)
 
 
 def _epoch_at(history: History, end: Lsn) -> Epoch:

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import Final
 
 from borealis_engine.instance.cache.page_cache import PageCache
-from borealis_engine.instance.cache.rebase import Fence
+from borealis_engine.instance.cache.rebase import WriteCut
 from borealis_engine.instance.images.image_choice import ImageChoice, ImageReader
 from borealis_engine.instance.images.starting_image import LaterImage
 from borealis_engine.volume.client.errors import BlobUnavailable
@@ -51,7 +51,7 @@ class OwnRebase:
             return False  # such as those of files that no image has
         return log_rests or usage.spilled > usage.size
 
-    async def begin_fence(self) -> Fence | None:
+    async def begin_cut(self) -> WriteCut | None:
         """Start tracking the pages that change after a page image was made, so that the disk cache can switch to it.
 
         Return None if the cache has no need to switch.
@@ -62,10 +62,10 @@ class OwnRebase:
             return None
         if not cache.usage.spilled and time.monotonic() < self._rests_until:
             return None
-        return await cache.begin_fence(exact=True)
+        return await cache.begin_cut(exact=True)
 
-    async def rebase(self, fence: Fence, name: str, manifest: Manifest) -> None:
-        """Switch the disk cache to the published page image that was captured when `fence` began tracking writes.
+    async def rebase(self, cut: WriteCut, name: str, manifest: Manifest) -> None:
+        """Switch the disk cache to the published page image that was captured when `cut` began tracking writes.
 
         A failure is only logged, and the switch is tried again with the next image.
         """
@@ -74,7 +74,7 @@ class OwnRebase:
         image = LaterImage(name, manifest, images.read, lazily=True, keys=images.keys, locate=images.locate)
         try:
             async with self._choice.moving_to(image):
-                await self._cache.rebase(fence, image)
+                await self._cache.rebase(cut, image)
         except (BlobUnavailable, ManifestMalformed, OSError) as error:
             log.warning("could not switch the disk cache to page image %s, will try the next: %s", name[:12], error)
             return

@@ -1,4 +1,4 @@
-"""Publishes how far the log is known to replay. A writer needs that to give up its own files (`agent.only_copy`)."""
+"""Publishes how far the log is known to replay. A writer needs that to give up its own files (`disk.only_copy`)."""
 
 from contextlib import closing
 from dataclasses import replace

@@ -12,8 +12,8 @@ from contextlib import suppress
 from typing import Final
 
 from borealis_engine.contract.switchover import PREPARATION_S
-from borealis_engine.instance.agent.libraries import Libraries
 from borealis_engine.instance.agent.roles import Writing
+from borealis_engine.instance.agent.settings.libraries import Libraries
 from borealis_engine.instance.agent.switchover.closing import TRANSACTIONS_S
 from borealis_engine.instance.sql_engine.setup import LocalSettings
 from borealis_engine.instance.sql_engine.writer import Writer

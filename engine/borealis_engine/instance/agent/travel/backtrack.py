@@ -20,7 +20,7 @@ from typing import Final
 from borealis_engine.contract.status import BacktrackRequest, BacktrackStage, BacktrackStatus, Leniency
 from borealis_engine.contract.volume import Epoch, format_lsn
 from borealis_engine.instance.agent.attachment import InstanceIdentity
-from borealis_engine.instance.agent.takeover import campaign, unless_ended
+from borealis_engine.instance.agent.failover.takeover import campaign, unless_ended
 from borealis_engine.instance.agent.travel.branching import Branching
 from borealis_engine.instance.agent.travel.origin import VolumeOrigin
 from borealis_engine.instance.agent.travel.restoration import FAILURES, INTERRUPTIONS, Restored, Tell, restore_point

@@ -18,7 +18,7 @@ from typing import Final
 
 from borealis_engine.contract.volume import Epoch, Lsn, format_lsn
 from borealis_engine.instance.agent.attachment import InstanceIdentity
-from borealis_engine.instance.agent.takeover import campaign, unless_ended
+from borealis_engine.instance.agent.failover.takeover import campaign, unless_ended
 from borealis_engine.instance.agent.travel.restoration import Restored
 from borealis_engine.instance.directory.capture import Captured
 from borealis_engine.volume.client.errors import FeedBroken, ImageNotMade, LeadershipEnded

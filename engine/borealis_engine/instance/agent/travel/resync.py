@@ -15,7 +15,7 @@ from contextlib import AsyncExitStack, aclosing, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Final, TypeAlias
 
 from borealis_engine.contract.formats import JsonValue
 from borealis_engine.contract.status import InstanceStatus, ResyncStatus, Role
@@ -40,7 +40,7 @@ from borealis_engine.volume.client.errors import BlobAbsent, BlobsLost, FeedBrok
 from borealis_engine.volume.core.history import STRANDED, backtracks, branch_start
 from borealis_engine.volume.core.messages import History
 from borealis_engine.volume.proto.manifest import parse_manifest
-from borealis_engine.volume.transport.tasks import describe_error
+from borealis_engine.volume.transport.tasks import await_event, describe_error
 
 log = logging.getLogger(__name__)
 NAME: Final = f"{STRANDED}resync"
@@ -148,12 +148,7 @@ class Resync:
         assert replica is not None
         assert replica.changes is not None
         history = leadership.elected.result().history
-        waiting = asyncio.create_task(self._wanted.wait())
-        either: set[asyncio.Future[Any]] = {waiting, leadership.ended}
-        try:
-            await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
-        finally:
-            waiting.cancel()
+        await await_event(self._wanted, leadership.ended)
         rest = find_rest(history, time.time())
         while not leadership.ended.done():
             left = began + rest - time.monotonic()

@@ -21,7 +21,7 @@ from borealis_engine.contract.status import InstanceStatus, Role
 from borealis_engine.contract.upgrade import CutoverRequest, UpgraderStage, UpgraderStatus, UpgraderTask
 from borealis_engine.contract.volume import Epoch, Lsn, VolumeConfig
 from borealis_engine.instance.agent.attachment import Attachment, InstanceIdentity
-from borealis_engine.instance.agent.takeover import campaign, unless_ended
+from borealis_engine.instance.agent.failover.takeover import campaign, unless_ended
 from borealis_engine.instance.agent.travel.branching import DRAFT, Branching, Overtaken
 from borealis_engine.instance.agent.travel.origin import VolumeOrigin
 from borealis_engine.instance.agent.travel.restoration import FAILURES, Restored, recover_point, restore_point

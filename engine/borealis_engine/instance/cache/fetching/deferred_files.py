@@ -35,10 +35,10 @@ class DeferredFiles:
         self.lock = asyncio.Lock()  # while it is held, no file is created
         self.creating = threading.Lock()  # a thread that holds it sees no half-created file
         self.deleted = set[str]()  # paths that this image, or the next one, may have
-        self.since_fence: dict[TrackedFile, tuple[str, int]] | None = None  # created files; None without a fence
+        self.since_cut: dict[TrackedFile, tuple[str, int]] | None = None  # created files; None without a cut
         self._files = files
         self._sources = sources
-        self._deleted_before = set[str]()  # the value of `deleted` when the fence began
+        self._deleted_before = set[str]()  # the value of `deleted` when the cut began
         self._unlisted: dict[str, str] | None = None  # see `_group_by_folder`; None until the server lists a folder
         self._listing = asyncio.Lock()
         self._created = dict[str, tuple[int, int]]()  # see `take_created`
@@ -115,7 +115,7 @@ class DeferredFiles:
         The file is created on the disk, so that the server's call succeeds. It is also recorded as deleted, so that it
         is never created from the image again.
         """
-        if await self._create_batch([path]) or self.since_fence is not None:
+        if await self._create_batch([path]) or self.since_cut is not None:
             self.deleted.add(path)
             self._deleted_before.discard(path)
 
@@ -141,18 +141,18 @@ class DeferredFiles:
             missing.remove(inode)
             link.unlink()
 
-    def begin_fence(self) -> None:
+    def begin_cut(self) -> None:
         """Start recording the files that are created and deleted, for a later switch to a newer page image."""
-        self.since_fence = {}
+        self.since_cut = {}
         self._deleted_before = set(self.deleted)
 
-    def end_fence(self, present: Collection[str]) -> None:
+    def end_cut(self, present: Collection[str]) -> None:
         """After a switch to a newer page image, stop remembering the deleted files that this image no longer has.
 
         `present` lists the deleted files that the image still contains, which must not be created on demand again.
         """
         self.deleted -= self._deleted_before.difference(present)
-        self.since_fence = None
+        self.since_cut = None
         self._count_size()
 
     @property
@@ -201,8 +201,8 @@ class DeferredFiles:
             self._created[path] = (file.inode, size)
             image.add(file, path, size)
         self._size -= size
-        if self.since_fence is not None:
-            self.since_fence[file] = (path, size)
+        if self.since_cut is not None:
+            self.since_cut[file] = (path, size)
 
 
 def _group_by_folder(paths: Iterable[str]) -> dict[str, str]:

@@ -17,7 +17,7 @@ from borealis_engine.service.backoff import Backoff
 from borealis_engine.volume.client.connections import Connections
 from borealis_engine.volume.client.errors import BlobUnavailable, SpillRefused
 from borealis_engine.volume.client.hedging import Hearing, ask_in_turn
-from borealis_engine.volume.client.spilling.ledger import CopyRole, Ledger
+from borealis_engine.volume.client.spilling.copy_index import CopyIndex, CopyRole
 from borealis_engine.volume.client.spilling.reading import SpillReader
 from borealis_engine.volume.client.spilling.requests import (
     NodeOutdated,
@@ -41,9 +41,9 @@ LONGEST_S: Final = 30.0  # between two attempts to copy a blob, while they fail
 class Copier:
     """Maintains the required number of copies of one instance's spilled blobs."""
 
-    def __init__(self, ledger: Ledger, connections: Connections, reader: SpillReader, *, zone: str) -> None:
+    def __init__(self, index: CopyIndex, connections: Connections, reader: SpillReader, *, zone: str) -> None:
         self.uploading = Counter[str]()  # uploads in progress, by the blob's name
-        self._ledger = ledger
+        self._index = index
         self._connections = connections
         self._reader = reader
         self._zone = zone
@@ -56,10 +56,10 @@ class Copier:
         SpillRefused if the nodes refuse the first copy, or BlobUnavailable if none is reachable.
         """
         with self._note_upload(blob):
-            if not self._ledger.list_dependable(blob):
+            if not self._index.list_dependable(blob):
                 await self._store_first(blob, data, for_replay=for_replay)
             if self._lacks_copy(blob) and not await self._add_copy(blob, data, {}):
-                self._ledger.review(blob)
+                self._index.review(blob)
 
     async def keep_copies(self) -> None:
         """Keep re-replicating spilled blobs that have too few copies, and deleting surplus copies, until cancelled."""
@@ -67,10 +67,10 @@ class Copier:
         while True:
             await backoff.wait()
             failures = 0
-            blobs = list(self._ledger.unchecked)
+            blobs = list(self._index.unchecked)
             random.shuffle(blobs)  # so that those which keep failing hold up no others
             for blob in blobs:
-                if blob in self._ledger.unchecked and blob not in self.uploading:
+                if blob in self._index.unchecked and blob not in self.uploading:
                     failures += not await self._check(blob)
                     await asyncio.sleep(0)
                 if failures > len(self._connections.config.storage_nodes):
@@ -80,23 +80,23 @@ class Copier:
 
     async def _check(self, blob: str) -> bool:
         """Add or release copies of a blob until their number is right. Return False if that has failed."""
-        self._ledger.unchecked.discard(blob)
+        self._index.unchecked.discard(blob)
         data: bytes | None = None
         while self._lacks_copy(blob):
-            if all(role is CopyRole.DAMAGED for role in self._ledger.list_copies(blob).values()):
+            if all(role is CopyRole.DAMAGED for role in self._index.list_copies(blob).values()):
                 return True  # released or lost: no attempt would help
             data = data or await self._reader.read_blob(blob)
             with self._note_upload(blob):
                 if data is None or not await self._add_copy(blob, data, {}):
-                    self._ledger.review(blob)
+                    self._index.review(blob)
                     return False
-        kept = self._ledger.list_dependable(blob)[: count_copies(self._connections.config)]
-        for id in self._ledger.list_copies(blob).keys() - set(kept):
-            self._ledger.release_copy(blob, id)
+        kept = self._index.list_dependable(blob)[: count_copies(self._connections.config)]
+        for id in self._index.list_copies(blob).keys() - set(kept):
+            self._index.release_copy(blob, id)
         return True
 
     def _lacks_copy(self, blob: str) -> bool:
-        return len(self._ledger.list_dependable(blob)) < count_copies(self._connections.config)
+        return len(self._index.list_dependable(blob)) < count_copies(self._connections.config)
 
     async def _store_first(self, blob: str, data: bytes, *, for_replay: bool) -> None:
         backoff = Backoff(PAUSE_S)
@@ -118,16 +118,16 @@ class Copier:
 
         `for_replay` tells the node that log replay is waiting, rather than a statement that could fail instead.
         """
-        ledger = self._ledger
-        spare = bool(ledger.list_dependable(blob))
-        request = BeginSpill(lease=ledger.lease, blob=blob, size=len(data), spare=spare, for_replay=for_replay)
+        index = self._index
+        spare = bool(index.list_dependable(blob))
+        request = BeginSpill(lease=index.lease, blob=blob, size=len(data), spare=spare, for_replay=for_replay)
 
         async def upload(member: Member, hearing: Hearing) -> bool:
             async with converse_about_spill(self._connections, member) as conversation:
-                await protect_spill(conversation, ledger.protection)
+                await protect_spill(conversation, index.protection)
                 await put_spill(conversation, request, data)
             self._usual_s += (hearing.silent_s - self._usual_s) / 4
-            ledger.add_copy(blob, member.id, CopyRole.SPARE if spare else CopyRole.NEEDED)
+            index.add_copy(blob, member.id, CopyRole.SPARE if spare else CopyRole.NEEDED)
             return True
 
         def failed(member: Member, error: NetError) -> None:
@@ -145,7 +145,7 @@ class Copier:
         Nodes that failed recently come last. They are omitted if `spare` is set, which means that the new copy is only
         a redundant one.
         """
-        sound = {id for id, role in self._ledger.list_copies(blob).items() if role is not CopyRole.DAMAGED}
+        sound = {id for id, role in self._index.list_copies(blob).items() if role is not CopyRole.DAMAGED}
         nodes = [node for node in order_hosts(blob, self._connections.config, zone=self._zone) if node.id not in sound]
         failing = [node for node in nodes if self._connections.failed_lately(node)]
         working = [node for node in nodes if node not in failing]

@@ -19,7 +19,7 @@ from borealis_engine.volume.client.batching import Batches
 from borealis_engine.volume.client.connections import KEPT, Connections
 from borealis_engine.volume.client.errors import BlobAbsent, BlobUnavailable, SpillUnreachable
 from borealis_engine.volume.client.hedging import Hearing, ask_in_turn
-from borealis_engine.volume.client.spilling.ledger import CopyRole, Ledger
+from borealis_engine.volume.client.spilling.copy_index import CopyIndex, CopyRole
 from borealis_engine.volume.client.spilling.requests import NodeOutdated, converse_about_spill, get_spill, is_refusal
 from borealis_engine.volume.core.messages import GetSpill, Reason
 from borealis_engine.volume.proto.frames import PIECE
@@ -38,10 +38,10 @@ class CopyDamaged(NetError):
 
 
 class SpillReader:
-    """Reads one instance's spilled blobs, and marks lost or damaged copies in its location index (`Ledger`)."""
+    """Reads one instance's spilled blobs, and marks lost or damaged copies in its `CopyIndex`."""
 
-    def __init__(self, ledger: Ledger, connections: Connections, *, zone: str) -> None:
-        self._ledger = ledger
+    def __init__(self, index: CopyIndex, connections: Connections, *, zone: str) -> None:
+        self._index = index
         self._connections = connections
         self._zone = zone
         self._batches = Batches(self._read_batch)
@@ -56,7 +56,7 @@ class SpillReader:
                 raise CopyDamaged("its copy is damaged")
             return data
 
-        if piece.offset + piece.size > self._ledger.sizes.get(piece.blob, 0):
+        if piece.offset + piece.size > self._index.sizes.get(piece.blob, 0):
             raise BlobAbsent(f"private blob {piece.blob} was released, or has no {piece.size} bytes at {piece.offset}")
         if (data := await self._batches.read(piece)) is not None:
             return data
@@ -64,7 +64,7 @@ class SpillReader:
 
     async def read_blob(self, blob: str) -> bytes | None:
         """Return a whole blob after verifying its digest, or None if no node serves it on the first attempt."""
-        size = self._ledger.sizes[blob]
+        size = self._index.sizes[blob]
 
         async def ask(member: Member, hearing: Hearing) -> bytes:
             data = await self._get(member, hearing, blob, 0, size)
@@ -81,7 +81,7 @@ class SpillReader:
     async def _read_batch(self, pieces: Sequence[Piece]) -> Mapping[Piece, bytes]:
         """Read several pieces of one blob with one request. Return those with valid checksums."""
         ranges = tuple((piece.offset, piece.size) for piece in pieces)
-        request = GetSpill(lease=self._ledger.lease, blob=pieces[0].blob, ranges=ranges)
+        request = GetSpill(lease=self._index.lease, blob=pieces[0].blob, ranges=ranges)
 
         async def ask(member: Member, _: Hearing) -> Mapping[Piece, bytes]:
             async with converse_about_spill(self._connections, member) as conversation:
@@ -96,7 +96,7 @@ class SpillReader:
         async with converse_about_spill(self._connections, member) as conversation:
             for start in range(offset, end, PIECE):
                 ranges = ((start, min(PIECE, end - start)),)
-                parts += await get_spill(conversation, GetSpill(lease=self._ledger.lease, blob=blob, ranges=ranges))
+                parts += await get_spill(conversation, GetSpill(lease=self._index.lease, blob=blob, ranges=ranges))
                 hearing.note()
         return b"".join(parts)
 
@@ -115,7 +115,7 @@ class SpillReader:
             sound = [node for node in self._list_sources(blob) if not isinstance(errors.get(node.name), CopyDamaged)]
             if not sound:
                 raise BlobAbsent(f"private blob {blob} is lost: {reasons}")
-            if all(self._ledger.hosts[node.id].is_away for node in sound):  # a restart is better than a longer wait
+            if all(self._index.hosts[node.id].is_away for node in sound):  # a restart is better than a longer wait
                 raise SpillUnreachable(f"private blob {blob} is unreachable: {reasons}")
             until = until or time.monotonic() + PATIENCE_S
             if time.monotonic() > until:
@@ -133,9 +133,9 @@ class SpillReader:
                 log.warning(
                     "blob %s of spilled pages is damaged on a storage node", blob[:12], extra={"peer": member.name}
                 )
-                self._ledger.distrust_copy(blob, member.id)
+                self._index.distrust_copy(blob, member.id)
             elif isinstance(error, NodeOutdated) or is_refusal(error, Reason.UNKNOWN):
-                self._ledger.lose_copy(blob, member.id)
+                self._index.lose_copy(blob, member.id)
             elif not isinstance(error, RequestRefused):
                 self._connections.note_failure(member)
 
@@ -147,7 +147,7 @@ class SpillReader:
 
         Undamaged copies come first, then nodes without a recent failure, then nodes in this instance's zone.
         """
-        copies = self._ledger.list_copies(blob)
+        copies = self._index.list_copies(blob)
 
         def rank(member: Member) -> tuple[bool, ...]:
             role = copies[member.id]

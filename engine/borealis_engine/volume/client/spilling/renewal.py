@@ -14,7 +14,7 @@ from typing import Final
 
 from borealis_engine.contract.volume import Member, MemberId
 from borealis_engine.volume.client.connections import Connections
-from borealis_engine.volume.client.spilling.ledger import Ledger
+from borealis_engine.volume.client.spilling.copy_index import CopyIndex
 from borealis_engine.volume.client.spilling.requests import (
     NodeOutdated,
     converse_about_spill,
@@ -38,16 +38,16 @@ STEP: Final = 500  # blobs that are handled in one turn of the event loop
 class Renewal:
     """Periodically renews the lease on an instance's spilled blobs on one storage node."""
 
-    def __init__(self, id: MemberId, ledger: Ledger, connections: Connections, uploading: Container[str]) -> None:
+    def __init__(self, id: MemberId, index: CopyIndex, connections: Connections, uploading: Container[str]) -> None:
         """Prepare to keep this instance's spilled blobs on storage node `id` from expiring.
 
-        `ledger` is the instance's record of which nodes hold each blob. `uploading` contains the blobs whose upload is
-        in progress, which the node may have before `ledger` lists them.
+        `index` is the instance's record of which nodes hold each blob. `uploading` contains the blobs whose upload is
+        in progress, which the node may have before `index` lists them.
         """
         self.changed = asyncio.Event()  # set when there are changes to send to the node
         self._id = id
-        self._ledger = ledger
-        self._host = ledger.hosts[id]
+        self._index = index
+        self._host = index.hosts[id]
         self._connections = connections
         self._uploading = uploading
         self._stamp: int | None = None  # the node's at the last listing; None if the next renewal has to list
@@ -78,11 +78,11 @@ class Renewal:
     async def _attempt(self, member: Member) -> None:
         try:
             async with converse_about_spill(self._connections, member) as conversation:
-                stamp = await renew_spill(conversation, self._ledger.take_renewal(self._id, self._uploading))
+                stamp = await renew_spill(conversation, self._index.take_renewal(self._id, self._uploading))
                 if stamp != self._stamp or time.monotonic() - self._listed_at > LIST_S:
                     await self._compare(conversation)
                     self._stamp = stamp
-                await protect_spill(conversation, self._ledger.protection)
+                await protect_spill(conversation, self._index.protection)
             self._failing_since = None
         except NodeOutdated:
             await self._lose_all()
@@ -100,15 +100,15 @@ class Renewal:
         Mark the copies that the node lacks as lost, and let it delete the blobs that the instance does not know.
         """
         expected = set(self._host.copies)
-        listed = await list_spill(conversation, self._ledger.lease)
+        listed = await list_spill(conversation, self._index.lease)
         self._listed_at = time.monotonic()
-        self._ledger.repeat_roles(self._id)
-        await _for_each(expected - listed, lambda blob: self._ledger.lose_copy(blob, self._id))
+        self._index.repeat_roles(self._id)
+        await _for_each(expected - listed, lambda blob: self._index.lose_copy(blob, self._id))
         await _for_each(listed - expected, self._release_if_unknown)
 
     def _release_if_unknown(self, blob: str) -> None:
         if blob not in self._host.copies and blob not in self._uploading:
-            self._ledger.release_copy(blob, self._id)
+            self._index.release_copy(blob, self._id)
 
     async def _judge(self, member: Member) -> None:
         """Update whether the copies on this node can be relied on, and recheck their blobs' replication on a change.
@@ -120,11 +120,11 @@ class Renewal:
         is_dependable = not is_away and any(node.id == member.id for node in self._connections.config.page_keepers)
         if is_dependable != self._host.is_dependable:
             self._host.is_dependable = is_dependable
-            await _for_each(self._host.copies, self._ledger.review)
+            await _for_each(self._host.copies, self._index.review)
 
     async def _lose_all(self) -> None:
         self._host.is_dependable = False
-        await _for_each(self._host.copies, lambda blob: self._ledger.lose_copy(blob, self._id))
+        await _for_each(self._host.copies, lambda blob: self._index.lose_copy(blob, self._id))
         self._host.untold.clear()
         self._host.is_dependable = True  # a node of an earlier release may be upgraded, and take copies again
 

@@ -19,7 +19,7 @@ from borealis_engine.engines.postgres.sql.records import (
     read_records,
     render_query,
 )
-from borealis_engine.engines.postgres.sql.session import Session, rows
+from borealis_engine.engines.postgres.sql.session import Session, parse_integer, rows
 from borealis_engine.service.host.errors import SpecInvalid
 
 _GRANTED: Final = "borealis"  # the key of a managed role's record
@@ -100,4 +100,4 @@ async def _require_oid(connection: Session, name: str) -> int:
 
 async def _find_oid(connection: Session, name: str) -> int | None:
     found = await rows(connection, "select oid from pg_authid where rolname = %s", (name,))
-    return int(str(found[0][0])) if found else None
+    return parse_integer(found[0][0]) if found else None
