@@ -13,7 +13,7 @@ deletions:
       safeguard: The notice period, and then those of a deletion
       fields: [spec.ttl]
       source: [operator/plan/cluster/expiry.py:expiry_steps]
-    - action: A [temporary clone](../guides/time-travel.md#the-temporary-clone)
+    - action: A [temporary clone](../guides/mistakes.md#the-temporary-clone)
       cause: Its command ends, it is not used for two minutes, or its source is deleted, stopped or rebuilt
       safeguard: Only a copy is deleted. `spec.temporaryCloneOf` cannot be added to an existing cluster
       source:
@@ -95,7 +95,7 @@ deletions:
       cause: It exceeds a quarter of a claim. Removing or renaming the region in `spec.global.peers`, or removing `spec.global`
       safeguard: The notice period. The region loses its access immediately. If it returns later, it may be rebuilt
       fields: [spec.global.peers]
-      source: [operator/plan/regions/place.py:peer_pins]
+      source: [operator/plan/storage/regions/role.py:peer_pins]
   History and Snapshots:
     - action: The history of the backtrack window, and the commits that a backtrack has undone
       cause: Their age, or a nearly full volume. Lowering or removing `spec.backtrackWindow`. Deleting a Backtrack releases the commits that it has undone

@@ -4,7 +4,7 @@
 serving or paused. The steps of `cluster.steps` then take actions, conditions and events from one package for each
 feature or component. A package may import only those that follow it in this order:
 
-cluster > adoption | serverless | shutdown > major_upgrade | regions | rollout | snapshots
+cluster > adoption | serverless | shutdown > assessment > regions | rollout | snapshots > major_upgrade
         > access > instances > storage > lifecycle
 
 A decision has a reason, which becomes the message of a condition or an event.

@@ -8,8 +8,9 @@ from borealis_operator.plan.access.assessment import AccessAssessment, assess_ac
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.assessment import InstancesAssessment, assess_instances
 from borealis_operator.plan.instances.quota import cluster_class_faults
-from borealis_operator.plan.lifecycle.agenda import admit
+from borealis_operator.plan.lifecycle.agenda import Agenda, admit
 from borealis_operator.plan.lifecycle.requests import list_requests
+from borealis_operator.plan.major_upgrade.request import find_leading_upgrader, list_upgrade_requests
 from borealis_operator.plan.storage.assessment import StorageAssessment, assess_storage
 from borealis_operator.plan.storage.key_ring import find_key_faults
 
@@ -37,6 +38,11 @@ class Assessment:
 
 def assess(facts: Facts) -> Assessment:
     """Assess the storage, the instances and the client access of a cluster, each exactly once."""
-    storage = assess_storage(facts, admit(list_requests(facts)))
-    instances = assess_instances(storage)
+    storage = assess_storage(facts, plan_agenda(facts))
+    instances = assess_instances(storage, upgrader=find_leading_upgrader(facts))
     return Assessment(facts=facts, storage=storage, instances=instances, access=assess_access(instances))
+
+
+def plan_agenda(facts: Facts) -> Agenda:
+    """Collect the cluster's requested operations, including those of the features, and decide which may run."""
+    return admit(list_requests(facts, others=list_upgrade_requests(facts)))

@@ -23,7 +23,7 @@ from borealis_operator.api.declared import Declaration
 from borealis_operator.api.errors import ConfigInvalid
 from borealis_operator.api.fields import Manifest
 from borealis_operator.api.instance import Instance
-from borealis_operator.api.names import GATEWAY, INSTANCE, MATERIALIZER, STORAGE
+from borealis_operator.api.names import GATEWAY, INSTANCE, MATERIALIZER, STORAGE, UPGRADER
 from borealis_operator.api.pods.classes import DEFAULT_CLASSES
 from borealis_operator.api.pods.placement import Placement, read_added_tolerations
 from borealis_operator.api.pods.resources import Resources
@@ -312,6 +312,11 @@ class Facts:
     def materializer_pods(self) -> tuple[Pod, ...]:
         """The pods that create the volume's page images. They never serve clients. Unschedulable ones come last."""
         return tuple(sorted((p for p in self.pods if p.component == MATERIALIZER), key=lambda p: p.unschedulable))
+
+    @property
+    def upgraders(self) -> tuple[Pod, ...]:
+        """The pods that change the major version or check such a change, unless they are being deleted."""
+        return tuple(p for p in self.pods if p.component == UPGRADER and not p.terminating)
 
     @property
     def replicas(self) -> Mapping[str, InstanceStatus]:

@@ -15,7 +15,6 @@ from borealis_operator.plan.cluster.modes import ComparingDisks, Paused, Serving
 from borealis_operator.plan.cluster.step import Pass, Step
 from borealis_operator.plan.cluster.steps import REPORT, WORK
 from borealis_operator.plan.instances.switchover import Postponement
-from borealis_operator.plan.major_upgrade.request import list_upgraders
 from borealis_operator.plan.serverless.pause import PauseStep
 from borealis_operator.plan.storage.member_health import Fate
 from borealis_operator.plan.storage.steps import storage_steps
@@ -70,7 +69,7 @@ def _decide_serving_delay(a: Assessment, *, acted: bool) -> float:
     regions = a.storage.configuration.regions
     if facts.leader is None and facts.cluster.status.phase in (Phase.AVAILABLE, *OUTAGE_PHASES, Phase.DELETING):
         return URGENT_S
-    if regions.waits_for or regions.rebuild or facts.awaits_seed or facts.open_backtracks or list_upgraders(facts):
+    if regions.waits_for or regions.rebuild or facts.awaits_seed or facts.open_backtracks or facts.upgraders:
         return BUSY_S
     if any(wait.reason is WaitReason.ONLY_COPY for wait in a.storage.agenda.waits.values()):
         return BUSY_S

@@ -31,6 +31,7 @@ from borealis_operator.plan.cluster.encryption import (
 )
 from borealis_operator.plan.cluster.evidence import require_evidence
 from borealis_operator.plan.cluster.expiry import render_expiry
+from borealis_operator.plan.cluster.operation import render_operation
 from borealis_operator.plan.cluster.phase import decide_phase, decide_secondary_phase, name_outage
 from borealis_operator.plan.cluster.tasks import TASKS_RUNNING, tasks_condition
 from borealis_operator.plan.compatibility import COMPATIBLE, compatibility_condition
@@ -59,7 +60,6 @@ from borealis_operator.plan.instances.slots import SLOTS_HEALTHY, render_slots
 from borealis_operator.plan.instances.switchover import SWITCHOVER_READY
 from borealis_operator.plan.instances.writer_losses import WRITER_STABLE, render_losses
 from borealis_operator.plan.lifecycle.deletion import clone_conditions, deletion_conditions, holding_snapshots
-from borealis_operator.plan.lifecycle.report import render_operation
 from borealis_operator.plan.lifecycle.stop import STOP, delay_conditions
 from borealis_operator.plan.major_upgrade.progress import VERSION_CURRENT, render_upgrades, version_conditions
 from borealis_operator.plan.progress import PROGRESS, render_progress

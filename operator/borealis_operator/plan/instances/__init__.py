@@ -1,4 +1,4 @@
-"""Instances: which DBInstances there are, the pods they get, their parameters, and which of them becomes the writer.
+"""Instances: the DBInstances, their pods and parameters, their rolling restarts, and the choice of a writer.
 
 `assess_instances` evaluates them once per pass. `steps`, `conditions` and `events` read its result.
 """

@@ -7,7 +7,7 @@ from borealis_engine.contract.status import BackupStatus
 from borealis_engine.contract.versions import Level
 
 from borealis_operator.plan.compatibility import find_older
-from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.architecture import find_strays
 from borealis_operator.plan.instances.backup import judge_backup
 from borealis_operator.plan.instances.failover import Hold, Promote, decide_succession
@@ -15,11 +15,11 @@ from borealis_operator.plan.instances.instance_set import InstanceSet, leaving_p
 from borealis_operator.plan.instances.logins import LoginPlan, plan_logins
 from borealis_operator.plan.instances.parameter_values import choose_values
 from borealis_operator.plan.instances.quota import Entitlement, entitle_instances
+from borealis_operator.plan.instances.renewal import plan_renewal
+from borealis_operator.plan.instances.rollout import Rollout, plan_rollout
 from borealis_operator.plan.instances.settings import choose_size, render_settings
 from borealis_operator.plan.instances.switchover import Postponement, Switchover, decide_switchover
 from borealis_operator.plan.restarts import await_volume
-from borealis_operator.plan.rollout.instances import Rollout, plan_rollout
-from borealis_operator.plan.rollout.renewal import plan_renewal
 from borealis_operator.plan.storage.assessment import StorageAssessment
 from borealis_operator.plan.storage.readiness import describe_lag
 from borealis_operator.render.secrets import render_extensions
@@ -65,8 +65,11 @@ class InstancesAssessment:
         return self.succession.reason
 
 
-def assess_instances(storage: StorageAssessment) -> InstancesAssessment:
-    """Size every DBInstance, then decide on scaling, restarts, failover and switchover."""
+def assess_instances(storage: StorageAssessment, *, upgrader: Pod | None) -> InstancesAssessment:
+    """Size every DBInstance, then decide on scaling, restarts, failover and switchover.
+
+    No instance is promoted while there is an `upgrader`, a pod that leads the volume to change the major version.
+    """
     facts = storage.facts
     spec = facts.cluster.spec
     writer = facts.writer
@@ -111,7 +114,7 @@ def assess_instances(storage: StorageAssessment) -> InstancesAssessment:
         rollout=rollout,
         renewal=renewal,
         due=frozenset(due),
-        succession=decide_succession(facts, due=due),
+        succession=decide_succession(facts, due=due, upgrader=upgrader),
         switchover=decide_switchover(
             facts, storage.agenda, restart=restart, due=due, leaving=leaving_pods(facts, planned), heard=storage.heard
         ),

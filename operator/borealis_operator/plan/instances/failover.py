@@ -20,7 +20,6 @@ from borealis_operator.plan.facts import Asked, Facts, Pod
 from borealis_operator.plan.instances.next_attempt import choose_next_attempt
 from borealis_operator.plan.lifecycle.readers import describe_missing_key, has_diverged
 from borealis_operator.plan.lifecycle.stranded import describe_only_copy, find_stranded_instance
-from borealis_operator.plan.major_upgrade.request import find_leading_upgrader, list_upgraders
 
 PROMOTION_S: Final = 20.0  # a promotion that takes longer is given up in favour of the next candidate
 ASKED_S: Final = 3.0  # time for an asked pod to show in its status that it is promoting
@@ -46,14 +45,18 @@ class Hold:
     lost: bool = True  # False: a running pod has not reported yet, and may be the writer
 
 
-def decide_succession(facts: Facts, due: Collection[str]) -> Promote | Hold:
-    """Decide which pod to promote in this pass, if any. `due` names the pods that a rollout will restart."""
+def decide_succession(facts: Facts, *, due: Collection[str], upgrader: Pod | None) -> Promote | Hold:
+    """Decide which pod to promote in this pass, if any.
+
+    `due` names the pods that a rollout will restart. `upgrader` is the pod that leads the volume for a change of the
+    major version, or is about to. A promotion would abort that change.
+    """
     if facts.writer or facts.is_secondary or not (facts.sealed or facts.cluster.status.epoch):
         return Hold(reason="", lost=False)
-    unheard = [p.name for p in (*facts.instance_pods, *list_upgraders(facts)) if p.ip and p.runs_unheard]
+    unheard = [p.name for p in (*facts.instance_pods, *facts.upgraders) if p.ip and p.runs_unheard]
     if unheard:
         return Hold(reason=f"{unheard[0]} has not reported its status yet", lost=False)
-    if upgrader := find_leading_upgrader(facts):
+    if upgrader:
         return Hold(reason=f"{upgrader.name} changes the major version; `status.upgrade` has the expected downtime")
     if branching := _describe_branching(facts):
         return Hold(reason=branching)

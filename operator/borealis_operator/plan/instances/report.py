@@ -17,14 +17,14 @@ from borealis_operator.plan.instances.copies import copy_conditions
 from borealis_operator.plan.instances.dangers import danger_conditions
 from borealis_operator.plan.instances.first_writer import describe_creation
 from borealis_operator.plan.instances.logins import login_conditions
+from borealis_operator.plan.instances.renewal import renewal_conditions, renewal_events
+from borealis_operator.plan.instances.rollout import rollout_condition, rollout_events
 from borealis_operator.plan.instances.settings import parameters_condition
 from borealis_operator.plan.instances.slots import slot_conditions
 from borealis_operator.plan.instances.status import render_instance_status
 from borealis_operator.plan.instances.switchover import Postponement
 from borealis_operator.plan.instances.writer_losses import stability_conditions
 from borealis_operator.plan.lifecycle.failing_writers import FailingWriters, find_failing_writers
-from borealis_operator.plan.rollout.instances import rollout_condition, rollout_events
-from borealis_operator.plan.rollout.renewal import renewal_conditions, renewal_events
 
 WRITER_AVAILABLE: Final = "WriterAvailable"
 PAGES_AVAILABLE: Final = "PagesAvailable"

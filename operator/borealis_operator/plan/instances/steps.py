@@ -29,12 +29,12 @@ from borealis_operator.plan.instances.instance_set import is_offered
 from borealis_operator.plan.instances.placement import Ground
 from borealis_operator.plan.instances.pod_replacement import plan_replacement, pod_suffix
 from borealis_operator.plan.instances.quota import Entitlement
+from borealis_operator.plan.instances.rollout import rollout_steps
 from borealis_operator.plan.instances.settings import withhold_secrets
 from borealis_operator.plan.instances.source_key import source_key_steps
 from borealis_operator.plan.lifecycle.agenda import Removed
 from borealis_operator.plan.lifecycle.only_copy import find_only_copy
 from borealis_operator.plan.lifecycle.stranded import find_resyncing, may_be_resyncing
-from borealis_operator.plan.rollout.instances import rollout_steps
 from borealis_operator.plan.storage.zones import is_stand_in
 from borealis_operator.render.clients import equip_pod
 from borealis_operator.render.metadata import owner_reference

@@ -3,6 +3,7 @@
 Progress is read from the conditions and the volume configuration, so a new operator resumes where the last one stopped.
 """
 
+from collections.abc import Iterable
 from dataclasses import replace
 from functools import partial
 from typing import Final
@@ -13,11 +14,11 @@ from borealis_engine.contract.operations import Operation, WaitReason
 from borealis_engine.contract.regions import GatewayStatus, GlobalConfig, RelayState, UnfitReason, read_unfit_reason
 from borealis_engine.contract.status import InstanceStatus, Role
 
+from borealis_operator.api.adoption import Stage
 from borealis_operator.api.backtrack import APPLYING
 from borealis_operator.api.failover import IN_PROGRESS, REQUEST, FailoverReason
 from borealis_operator.api.fields import timestamp
 from borealis_operator.api.pods.gateway import FIELD, GlobalSpec
-from borealis_operator.plan.adoption.request import find_adoption_request
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.lifecycle.agenda import OperationRequest, Removed, Wait
 from borealis_operator.plan.lifecycle.deletion import (
@@ -31,7 +32,6 @@ from borealis_operator.plan.lifecycle.deletion import (
 from borealis_operator.plan.lifecycle.only_copy import find_only_copy, find_removed_by_restart
 from borealis_operator.plan.lifecycle.stop import STOP, has_stop_begun, is_backed_up
 from borealis_operator.plan.lifecycle.stranded import find_stranded_instance
-from borealis_operator.plan.major_upgrade.request import find_check_request, find_upgrade_request
 from borealis_operator.plan.restarts import RENEWED, SCHEDULED
 
 # Steps of a deletion or a stop
@@ -47,17 +47,16 @@ _OF_PEER: Final[dict[str, WaitReason]] = {
 }
 
 
-def list_requests(facts: Facts) -> list[OperationRequest]:
+def list_requests(facts: Facts, *, others: Iterable[OperationRequest]) -> list[OperationRequest]:
     """List the cluster's requested operations, such as a stop or a backtrack, at most one per kind.
 
-    Each waits while its next step would remove the only copy of a commit.
+    `others` are the requests that features detect themselves, such as a major upgrade. Each request waits while its
+    next step would remove the only copy of a commit.
     """
     found = (
         _find_creation(facts),
-        find_adoption_request(facts),
+        _find_adoption(facts),
         _find_backtrack(facts),
-        find_upgrade_request(facts),
-        find_check_request(facts),
         facts.regions and _find_region_switchover(facts, facts.regions),
         _find_rebuild(facts),
         _find_switchover(facts),
@@ -67,6 +66,7 @@ def list_requests(facts: Facts) -> list[OperationRequest]:
         _find_resync(facts),
         _find_stop(facts),
         _find_deletion(facts),
+        *others,
     )
     return [_guard_only_copy(facts, each) for each in found if each]
 
@@ -112,6 +112,18 @@ def _find_creation(facts: Facts) -> OperationRequest | None:
     if facts.sealed and facts.awaits_seed:  # the primary may never be reachable
         return request(step="seeding", blocker=Wait(WaitReason.PEER_NOT_READY, "it needs a copy of the primary's data"))
     return request(step="starting" if facts.sealed else "provisioning")
+
+
+def _find_adoption(facts: Facts) -> OperationRequest | None:
+    """Return the adoption in progress as an operation request; None if it is done or the cluster is stopped.
+
+    Only the adoption of restored disks takes several steps. That of a volume's original disks is immediate.
+    """
+    adoption = facts.cluster.adoption
+    if adoption is None or adoption.stage is Stage.DONE or is_backed_up(facts):
+        return None
+    title = "the adoption of the restored disks"
+    return OperationRequest(kind=Operation.ADOPTION, title=title, step=adoption.stage.value)
 
 
 def _find_backtrack(facts: Facts) -> OperationRequest | None:

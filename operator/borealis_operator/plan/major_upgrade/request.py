@@ -19,7 +19,6 @@ from borealis_engine.contract.upgrade import DepartureStatus, UpgraderStage, Upg
 from borealis_operator.api.backtrack import APPLYING
 from borealis_operator.api.catalogue import name_image
 from borealis_operator.api.engine import is_later
-from borealis_operator.api.names import UPGRADER
 from borealis_operator.api.pods.containers import read_variable
 from borealis_operator.api.upgrade import read_upgrade_state
 from borealis_operator.plan.compatibility import find_older
@@ -136,19 +135,12 @@ def explain_missing_image(facts: Facts, major: str) -> str:
     return f'this operator has no engine image for {key}; add "{key}" to engine.images of the chart'
 
 
-def list_upgraders(facts: Facts) -> list[Pod]:
-    """Return the upgrader pods that are not being deleted."""
-    return [pod for pod in facts.pods if pod.component == UPGRADER and not pod.terminating]
-
-
 def find_assignment(facts: Facts) -> Assignment | None:
     """Return the upgrader's task, with its pod if one exists; None if no upgrader should run."""
     if (wanted := _choose_task(facts)) is None or not find_image(facts, wanted.major):
         return None
     text = render_task(wanted.task)
-    made = (
-        p for p in list_upgraders(facts) if read_variable(facts.live("Pod", p.name) or {}, ENV_UPGRADER_TASK) == text
-    )
+    made = (p for p in facts.upgraders if read_variable(facts.live("Pod", p.name) or {}, ENV_UPGRADER_TASK) == text)
     return replace(wanted, pod=next(made, None))
 
 
@@ -212,7 +204,7 @@ def find_cutover_epoch(facts: Facts, assignment: Assignment) -> int | None:
 
 def find_leading_upgrader(facts: Facts) -> Pod | None:
     """Return the upgrader that leads the volume or is about to. Electing a writer now would abort its cut-over."""
-    for pod in list_upgraders(facts):
+    for pod in facts.upgraders:
         last = pod.agent.status.upgrader if isinstance(pod.agent.status, InstanceStatus) else None
         is_gone = pod.agent.suspect and (pod.agent.refused or pod.agent.silent_for > SILENT_S)
         if last is not None and last.stage is UpgraderStage.SWITCHING and not is_gone:
@@ -222,7 +214,12 @@ def find_leading_upgrader(facts: Facts) -> Pod | None:
     return assignment.pod if assignment and is_due else None
 
 
-def find_upgrade_request(facts: Facts) -> OperationRequest | None:
+def list_upgrade_requests(facts: Facts) -> list[OperationRequest]:
+    """List the pending major upgrade and its pending check as operation requests."""
+    return [each for each in (_find_upgrade_request(facts), _find_check_request(facts)) if each]
+
+
+def _find_upgrade_request(facts: Facts) -> OperationRequest | None:
     """Describe the pending major upgrade for the scheduling of the cluster's operations; None if none is due.
 
     The upgrade blocks other operations only while the cluster switches to the new version.
@@ -238,7 +235,7 @@ def find_upgrade_request(facts: Facts) -> OperationRequest | None:
     return replace(request, step=state.step.value, blocker=Wait(WaitReason.NOT_READY, state.message))
 
 
-def find_check_request(facts: Facts) -> OperationRequest | None:
+def _find_check_request(facts: Facts) -> OperationRequest | None:
     """Return the pending check (dry run) of a major upgrade as an operation request; None if there is none.
 
     The check counts as started once it is assigned to the upgrader pod.

@@ -1,1 +1,1 @@
-"""A cluster's part in a global database: its role, its gateway, and the rebuild of its volume."""
+"""The gateway and the status of a region in a global database. `storage.regions` decides the region's role."""

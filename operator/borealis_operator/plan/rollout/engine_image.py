@@ -15,8 +15,8 @@ from borealis_operator.plan.actions import Announce, Delete, InOrder
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.assessment import InstancesAssessment
+from borealis_operator.plan.instances.rollout import find_freeze
 from borealis_operator.plan.restarts import UPGRADE_HEALTHY, find_outdated, image_of, is_upgrade_the_remedy
-from borealis_operator.plan.rollout.instances import find_freeze
 from borealis_operator.plan.running import OF_CONTAINERS, find_pod_problem
 
 REFUSING_S: Final = 15.0  # a healthy process is listening within this time

@@ -10,12 +10,12 @@ from borealis_operator.plan.access.proxy.roster import PROXY_CHANGED, find_chang
 from borealis_operator.plan.actions import Announce, InOrder, Patch
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.assessment import InstancesAssessment
+from borealis_operator.plan.instances.renewal import find_renewal_start
+from borealis_operator.plan.instances.rollout import find_freeze
 from borealis_operator.plan.instances.settings import has_settings
 from borealis_operator.plan.major_upgrade.request import find_state
 from borealis_operator.plan.restarts import find_opening, find_outdated, is_upgrade_wanted
 from borealis_operator.plan.retention.report import render_reductions
-from borealis_operator.plan.rollout.instances import find_freeze
-from borealis_operator.plan.rollout.renewal import find_renewal_start
 from borealis_operator.plan.rollout.storage import SPEC_CHANGED, find_changed, plan_storage_rollout
 from borealis_operator.render.objects import rfc3339
 

@@ -15,6 +15,7 @@ from borealis_operator.plan.actions import Announce, Delete, InOrder
 from borealis_operator.plan.compatibility import INCOMPATIBLE, find_incompatible
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Pod
+from borealis_operator.plan.instances.rollout import find_freeze
 from borealis_operator.plan.restarts import (
     SCHEDULED,
     describe_hold,
@@ -22,7 +23,6 @@ from borealis_operator.plan.restarts import (
     describe_upgrade,
     is_upgrade_the_remedy,
 )
-from borealis_operator.plan.rollout.instances import find_freeze
 from borealis_operator.plan.storage.assessment import StorageAssessment
 from borealis_operator.plan.storage.eviction import allow_storage_evictions
 from borealis_operator.plan.storage.member_health import Fate

@@ -21,9 +21,9 @@ from borealis_operator.plan.instances.report import WRITER_AVAILABLE
 from borealis_operator.plan.instances.status import WAITING
 from borealis_operator.plan.lifecycle.agenda import OperationRequest, Removed
 from borealis_operator.plan.lifecycle.deletion import CLONES, INCOMPLETE, ONLY_COPY, SHOWN, WAITS
+from borealis_operator.plan.lifecycle.departure import departure_conditions
 from borealis_operator.plan.lifecycle.only_copy import find_only_copy, wants_backup
 from borealis_operator.plan.lifecycle.stop import STOP, has_stop_begun, is_backed_up
-from borealis_operator.plan.regions.departure import departure_conditions
 from borealis_operator.plan.shutdown.components import list_reading_clones, needs_volume
 from borealis_operator.plan.shutdown.final_backup import explain_backup_wait, judge_final_backup
 from borealis_operator.plan.snapshots.stored import find_unstored

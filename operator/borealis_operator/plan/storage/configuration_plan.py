@@ -16,7 +16,6 @@ from borealis_operator.api.names import ANNOTATION_VOLUME, VOLUME_KEY, volume_na
 from borealis_operator.plan.actions import Action, Announce, Create, InOrder, Patch, Replace
 from borealis_operator.plan.facts import Facts, Volume
 from borealis_operator.plan.lifecycle.agenda import Agenda
-from borealis_operator.plan.regions.place import RegionsPlan, apply_regions, begin_regions, peer_pins, plan_regions
 from borealis_operator.plan.storage.configuration import VolumeSettings, advance_config, make_config, rebuild_config
 from borealis_operator.plan.storage.consumers import find_consumed_from
 from borealis_operator.plan.storage.key_ring import choose_key_ring
@@ -26,6 +25,13 @@ from borealis_operator.plan.storage.member_health import MemberHealth
 from borealis_operator.plan.storage.membership import plan_change
 from borealis_operator.plan.storage.page_nodes import advance_page_nodes, weigh_claim
 from borealis_operator.plan.storage.pins import wanted_backup_pins, wanted_pins
+from borealis_operator.plan.storage.regions.role import (
+    RegionsPlan,
+    apply_regions,
+    begin_regions,
+    peer_pins,
+    plan_regions,
+)
 from borealis_operator.plan.storage.replacement import MembershipDecision
 from borealis_operator.plan.storage.snapshot_images import choose_snapshot_due, find_snapshots_in_use
 from borealis_operator.plan.storage.space import Space

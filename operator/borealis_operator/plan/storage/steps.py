@@ -7,7 +7,6 @@ from borealis_engine.contract.volume import Generation, Member, VolumeConfig
 from borealis_operator.api.fields import Manifest
 from borealis_operator.plan.actions import Action, Create, Delete, PushVolume
 from borealis_operator.plan.facts import Facts
-from borealis_operator.plan.regions.rebuild import outdated_pod_steps
 from borealis_operator.plan.storage.assessment import StorageAssessment
 from borealis_operator.plan.storage.configuration_plan import copy_steps
 from borealis_operator.plan.storage.growth_steps import growth_steps
@@ -15,6 +14,7 @@ from borealis_operator.plan.storage.hosts import barred_hosts, occupied_hosts
 from borealis_operator.plan.storage.member_health import Fate, MemberHealth
 from borealis_operator.plan.storage.membership import clear_up
 from borealis_operator.plan.storage.page_nodes import is_new, share_of
+from borealis_operator.plan.storage.regions.rebuild import outdated_pod_steps
 from borealis_operator.plan.storage.zones import is_stand_in
 from borealis_operator.render.pods import render_pvc, render_storage_pod
 

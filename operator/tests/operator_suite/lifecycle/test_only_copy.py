@@ -2,7 +2,7 @@
 
 import pytest
 from borealis_engine.contract.operations import Operation
-from borealis_operator.plan.regions.departure import CATCH_UP_S, SILENCE_S
+from borealis_operator.plan.lifecycle.departure import CATCH_UP_S, SILENCE_S
 from borealis_operator.render.objects import rfc3339
 
 from ..cluster.test_final_backup import CLAIM, SKIP, metadata

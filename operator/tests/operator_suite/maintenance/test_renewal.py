@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 from borealis_engine.contract.status import CacheStatus, ImageStatus, InstanceStatus, Role
-from borealis_operator.plan.rollout.renewal import NOTICE_S, YOUNGEST_S, measure_cost
+from borealis_operator.plan.instances.renewal import NOTICE_S, YOUNGEST_S, measure_cost
 from borealis_operator.plan.storage.pages import KeptPages
 from borealis_operator.render.objects import rfc3339
 

@@ -2,7 +2,7 @@
 
 import pytest
 from borealis_engine.contract.regions import RelayState
-from borealis_operator.plan.regions.departure import NOTICE_S
+from borealis_operator.plan.lifecycle.departure import NOTICE_S
 from borealis_operator.plan.regions.gateway import SILENT_S
 from borealis_operator.render.objects import rfc3339
 

@@ -31,13 +31,13 @@ from borealis_operator.plan.actions import Action, Announce
 from borealis_operator.plan.compatibility import find_older
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.lifecycle.agenda import Agenda
+from borealis_operator.plan.lifecycle.departure import choose_announcement
 from borealis_operator.plan.lifecycle.readers import is_sound_reader
 from borealis_operator.plan.lifecycle.requests import REPLICATING, is_unread, read_global
-from borealis_operator.plan.regions.departure import choose_announcement
-from borealis_operator.plan.regions.rebuild import plan_rebuild
 from borealis_operator.plan.restarts import find_outdated
 from borealis_operator.plan.storage.configuration import later_generations
 from borealis_operator.plan.storage.pages import judge_pages
+from borealis_operator.plan.storage.regions.rebuild import plan_rebuild
 from borealis_operator.plan.storage.space import ACKS, Space
 
 LOG_SHARE: Final = 4  # log for an absent region may take a quarter of the smallest claim

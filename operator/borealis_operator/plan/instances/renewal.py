@@ -18,8 +18,8 @@ from borealis_operator.plan.actions import Announce
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.quota import Entitlement
+from borealis_operator.plan.instances.rollout import DuePod, Rollout, find_restart_blocker, list_in_restart_order
 from borealis_operator.plan.restarts import RENEWED, SCHEDULED
-from borealis_operator.plan.rollout.instances import DuePod, Rollout, find_restart_blocker, list_in_restart_order
 from borealis_operator.plan.storage.assessment import StorageAssessment
 from borealis_operator.plan.storage.pages import KeptPages
 from borealis_operator.plan.storage.space import judge_space

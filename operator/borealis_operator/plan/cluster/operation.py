@@ -8,9 +8,8 @@ from borealis_engine.contract.dbcluster.phases import Phase
 
 from borealis_operator.api.cluster import parse_status
 from borealis_operator.api.fields import Raw
+from borealis_operator.plan.assessment import plan_agenda
 from borealis_operator.plan.facts import Facts
-from borealis_operator.plan.lifecycle.agenda import admit
-from borealis_operator.plan.lifecycle.requests import list_requests
 from borealis_operator.render.objects import rfc3339
 
 
@@ -18,7 +17,7 @@ def render_operation(facts: Facts, status: Raw) -> dict[str, Any] | None:
     """Return `status.operation`, consistent with the `status` that this pass writes; None if there is no operation."""
     before = facts.cluster.status
     after = parse_status({"status": {**before.raw, **status}})
-    agenda = admit(list_requests(replace(facts, cluster=replace(facts.cluster, status=after))))
+    agenda = plan_agenda(replace(facts, cluster=replace(facts.cluster, status=after)))
     current = agenda.current
     waits = agenda.waits
     written = before.operation or OperationState()
