@@ -11,12 +11,13 @@ import pytest
 import yaml
 
 from tests.observability import foreign_labels, samples, used
-from tests.repository import ROOT, load_yaml
+from tests.remedies.runbooks import RUNBOOKS, list_runbooks, read_runbooks
+from tests.repository import ROOT, load_yaml, texts
 from tools.reference.registries import NAME, read_metrics
 
 CHART = ROOT / "helm" / "borealis"
-RUNBOOKS = ROOT / "docs" / "runbooks"
-HEADINGS = ["Impact", "Diagnosis", "Mitigation"]
+SECTIONS = read_runbooks()
+PARTS = ["Impact", "Diagnosis", "Mitigation"]
 # Labels that Prometheus or the chart's PodMonitors add to every series.
 ADDED = frozenset({"dbcluster_namespace", "dbcluster", "namespace", "pod", "component"})
 
@@ -62,13 +63,26 @@ def test_parentheses_and_braces_are_closed() -> None:
         assert all(bare.count(opened) == bare.count(closed) for opened, closed in ("()", "{}", "[]")), text
 
 
-def test_every_alert_has_its_page_and_every_page_its_alert() -> None:
+def test_every_alert_has_its_section_and_every_section_its_alert() -> None:
     names = [rule["alert"] for rule in rules()]
     assert len(names) == len(set(names))
-    assert sorted(path.stem for path in RUNBOOKS.glob("*.md") if path.name != "README.md") == sorted(names)
-    assert [rule["annotations"]["runbook_url"] for rule in rules()] == [f"RUNBOOKS/{name}.md" for name in names]
-    index = (RUNBOOKS / "README.md").read_text()
-    assert set(re.findall(r"^\| \[(\w+)\]", index, re.MULTILINE)) == set(names)
+    assert sorted(runbook.alert for runbook in list_runbooks()) == sorted(names)
+    urls = [rule["annotations"]["runbook_url"] for rule in rules()]
+    assert urls == [f"RUNBOOKS/{SECTIONS[name].address}" for name in names]
+
+
+def test_the_index_lists_every_alert_under_its_severity() -> None:
+    header, *rows = re.findall(r"(?m)^\| (.*) \|$", (RUNBOOKS / "README.md").read_text())
+    cells = [cell for row in rows for cell in zip(header.split(" | "), row.split(" | "), strict=True)]
+    listed = [(*link, column) for column, text in cells for link in re.findall(r"\[(Borealis\w+)\]\((.*?)\)", text)]
+    wanted = [(rule["alert"], SECTIONS[rule["alert"]].address, rule["labels"]["severity"]) for rule in rules()]
+    assert sorted(listed) == sorted(wanted)
+
+
+def test_messages_name_runbooks_that_exist() -> None:
+    named = {each for text in texts(".py").values() for each in re.findall(r"see docs/runbooks/([\w.#-]*\w)", text)}
+    assert named
+    assert named - {runbook.address for runbook in SECTIONS.values()} == set()
 
 
 @pytest.mark.parametrize("rule", rules(), ids=lambda rule: str(rule["alert"]))
@@ -76,9 +90,9 @@ def test_an_alert_says_what_and_how_bad(rule: dict[str, Any]) -> None:
     severity = rule["labels"]["severity"]
     assert severity in ("critical", "warning")
     assert {"summary", "description", "runbook_url"} == set(rule["annotations"])
-    page = (RUNBOOKS / f"{rule['alert']}.md").read_text()
-    assert page.startswith(f"# {rule['alert']}\n\nSeverity: {severity}. ")
-    assert re.findall(r"^## (.+)$", page, re.MULTILINE) == HEADINGS
+    runbook = SECTIONS[rule["alert"]]
+    assert runbook.summary.startswith(f"Severity: {severity}. ")
+    assert re.findall(r"^\*\*(\w+)\.\*\*", runbook.text, re.MULTILINE) == PARTS
 
 
 def test_pages_use_metrics_that_exist() -> None:
@@ -110,8 +124,8 @@ def test_the_chart_brings_them_where_they_are_asked_for(kind: str) -> None:
     assert ("PodMonitor", "borealis-operator-databases") in found
     alerts = found[kind, "borealis-operator-alerts"]
     groups = (alerts["spec"] if kind == "PrometheusRule" else yaml.safe_load(alerts["data"]["borealis.yaml"]))["groups"]
-    first = groups[0]["rules"][0]
-    assert first["annotations"]["runbook_url"] == f"https://wiki/borealis/{first['alert']}.md"
+    urls = {rule["alert"]: rule["annotations"]["runbook_url"] for group in groups for rule in group["rules"]}
+    assert urls == {alert: f"https://wiki/borealis/{runbook.address}" for alert, runbook in SECTIONS.items()}
 
 
 @pytest.mark.skipif(not shutil.which("helm"), reason="helm is not installed")

@@ -10,17 +10,17 @@ from borealis_manage.cli.main import app
 
 from tests.remedies import read_catalogue
 from tests.remedies.messages import list_remedies, list_texts, read_texts
-from tests.remedies.runbooks import list_commands, list_items, read_runbooks
+from tests.remedies.runbooks import SHARES, list_all_commands, list_commands, list_items, parse_page, read_runbooks
 from tests.repository import ROOT, load_yaml
 
 CATALOGUE = read_catalogue()
-RUNBOOKS = read_runbooks()
-COMMANDS = {command for page in RUNBOOKS.values() for command in list_commands(page)}
+RUNBOOKS = {alert: runbook.text for alert, runbook in read_runbooks().items()}
+COMMANDS = set(list_all_commands())
 
 
-def compare_items(page: str, beginnings: list[str]) -> list[str]:
+def compare_items(text: str, beginnings: list[str]) -> list[str]:
     """Return the items without an entry, and the entries that do not stand for exactly one item."""
-    items = list(list_items(page))
+    items = list(list_items(text))
     wrong = [each for each in beginnings if sum(item.startswith(each) for item in items) != 1]
     return wrong + [item for item in items if not item.startswith(tuple(beginnings))]
 
@@ -47,8 +47,25 @@ def find_fixed_fields(texts: list[str]) -> list[str]:
 
 def test_each_item_of_a_mitigation_has_its_entry() -> None:
     assert CATALOGUE["runbooks"].keys() == RUNBOOKS.keys()
-    found = {alert: compare_items(page, list(CATALOGUE["runbooks"][alert])) for alert, page in RUNBOOKS.items()}
+    found = {alert: compare_items(text, list(CATALOGUE["runbooks"][alert])) for alert, text in RUNBOOKS.items()}
     assert {alert: items for alert, items in found.items() if items} == {}
+
+
+def test_a_remedy_counts_only_for_the_alerts_of_its_section() -> None:
+    first, warning, critical, empty, last = parse_page(
+        "page.md",
+        "# Subject\n\nRun `borealis status NAME`.\n\n"
+        "## First\n\nSeverity: warning.\n\n**Impact.** None.\n\n**Mitigation.** Run `VACUUM`.\n\n### More\n\nWait.\n\n"
+        f"## Warning\n\nSeverity: warning. {SHARES}\n\n"
+        "## Critical\n\nSeverity: critical.\n\n**Impact.** None.\n\n**Mitigation.**\n\n- Run `ANALYZE`.\n\n"
+        "## Empty\n\nSeverity: warning.\n\n"
+        "## Last\n\nSeverity: warning.\n\n**Impact.** None.\n\n**Mitigation.** Run `REINDEX`.\n",
+    )
+    assert list(list_items(first.text)) == ["Run VACUUM.", "Wait."]
+    assert list(list_items(warning.text)) == list(list_items(critical.text)) == ["Run ANALYZE."]
+    assert empty.text == ""
+    assert list(list_commands(last.text)) == ["REINDEX"]
+    assert list(list_commands(last.introduction)) == ["borealis status NAME"]
 
 
 def test_each_rule_for_commands_is_needed() -> None:

@@ -1,5 +1,6 @@
 """The manual builds as a site whose links resolve, and whose search and diagrams need no other host."""
 
+import re
 import threading
 from collections import Counter
 from functools import partial
@@ -12,9 +13,11 @@ import pytest
 from borealis_engine.testing.programs import find_programs
 from markdown_it import MarkdownIt
 
+from tests.remedies.runbooks import read_runbooks
 from tests.repository import ROOT
 from tools.site.__main__ import DIAGRAM, SiteFailed, add_mermaid, build_site
 from tools.site.pages import list_pages, render_navigation
+from tools.site.redirects import add_redirects, read_redirects, render_redirect
 
 BLOCKS = ("table", "tr", "li", "pre", "h2", "h3")
 
@@ -90,6 +93,54 @@ def test_the_site_has_the_tables_lists_and_code_that_github_shows(site):
         found = read_article(site, page).tags
         differing += [f"{page}: {found[tag]} <{tag}>, not {wanted[tag]}" for tag in BLOCKS if found[tag] != wanted[tag]]
     assert differing == []
+
+
+def test_each_redirect_leads_from_a_removed_page_to_an_existing_one():
+    pages = list_pages(ROOT)
+    moved = read_redirects()
+    assert [old for old in moved if old in pages or old.suffix != ".md"] == []
+    assert [new for new in moved.values() if Path(new.partition("#")[0]) not in pages] == []
+
+
+def test_the_page_of_an_alert_redirects_to_its_section():
+    runbooks = read_runbooks()
+    moved = {old.stem: new for old, new in read_redirects().items() if old.match("runbooks/Borealis*")}
+    assert len(moved) == 84  # later alerts never had a page of their own
+    assert moved == {alert: f"docs/runbooks/{runbooks[alert].address}" for alert in moved}
+
+
+@pytest.mark.parametrize(
+    ("new", "url", "script"),
+    [
+        ("docs/guides/new.md#part", "new.html#part", '"new.html#part"'),
+        ("docs/design/README.md", "../design/index.html", '"../design/index.html" + location.hash'),
+    ],
+)
+def test_a_redirect_keeps_the_readers_anchor_unless_it_has_its_own(new, url, script):
+    text = render_redirect(Path("docs/guides/old.md"), new)
+    assert Page(text).links == {url}
+    assert f"location.replace({script})" in text
+
+
+def test_a_redirect_does_not_replace_a_page(tmp_path):
+    page = find_html(tmp_path, next(iter(read_redirects())))
+    page.parent.mkdir(parents=True)
+    page.write_text("a page")
+    with pytest.raises(FileExistsError):
+        add_redirects(tmp_path)
+    assert page.read_text() == "a page"
+
+
+@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.core
+def test_each_old_address_of_the_site_forwards_to_a_page_and_an_anchor(site):
+    for old, new in read_redirects().items():
+        page, _, anchor = new.partition("#")
+        path = find_html(site, old)
+        [url] = map(urlsplit, re.findall(r'http-equiv="refresh" content="0; url=(.*?)"', path.read_text()))
+        assert ((path.parent / url.path).resolve(), url.fragment) == (find_html(site, Path(page)), anchor)
+        assert anchor in {"", *read_article(site, Path(page)).anchors}, old
 
 
 @pytest.mark.slow

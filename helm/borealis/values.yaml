@@ -116,7 +116,7 @@ monitoring:
     kind: PrometheusRule
     # The labels by which your Prometheus selects rules.
     labels: {}
-    # The URL at which you publish docs/runbooks. Each alert appends the name of its page.
+    # The URL at which you publish docs/runbooks. Each alert appends its page and its anchor.
     runbooks: docs/runbooks
 
 serviceAccount:

@@ -317,6 +317,7 @@ commands:
   logs NAME gateway: {error: gateway}
 
 # The actions of each item of a mitigation, by its first words. None: it explains, says to wait, or refers to another page.
+# Alerts that share their runbook share their entry.
 runbooks:
   BorealisAuthorityLost:
     Restore the Secret NAME-ca, or: [restore-ca]
@@ -369,13 +370,13 @@ runbooks:
     If all are slow, the: [repair-platform]
     If two are slow and: [bring-nodes-back]
     If none is slow, check: [repair-platform]
-  BorealisConnectionsExhausted:
-    Terminate the idle sessions of: [terminate-idle, switch-over]
-  BorealisConnectionsNearLimit:
+  BorealisConnectionsExhausted: &connections
     Terminate that user's sessions that: [terminate-idle]
+    If the master user cannot: [switch-over]
     Then correct the application. A: [change-application, use-proxy, set-parameter]
     If the status names the: [raise-connection-limit]
     If page tables take much: [change-application, use-proxy, use-huge-pages]
+  BorealisConnectionsNearLimit: *connections
   BorealisCopiesDiffer:
     Do not delete the writer's: []
     If the resynchronization cannot start: [dump-and-load]
@@ -420,7 +421,6 @@ runbooks:
   BorealisGlobalCommitsHeld:
     Commits resume as soon as: [remove-max-rpo]
   BorealisGlobalDisconnected:
-    Condition GlobalReplication names the cause: []
     "NoGateway: find out why the": []
     "NoStorage: see conditions StorageSpace and": []
     "The address is unreachable: compare": [correct-peer, repair-platform]
@@ -440,12 +440,10 @@ runbooks:
     If it is outdated or: []
     If it is permanently lost: [remove-region]
   BorealisGlobalRebuildStuck:
-    The message of condition GlobalReplication: []
     If clones still read the: [copy-clone]
     If Snapshots are being converted: [delete-snapshot]
     If pods do not start: []
   BorealisGlobalRequestWaits:
-    The message of condition GlobalRole: []
     If the target region is: [cancel-region-switchover]
     If only the spec of: [move-primary]
   BorealisHistoryListLong:
@@ -626,10 +624,10 @@ runbooks:
   BorealisStorageCannotGrow:
     "CannotGrow: raise spec.storage.maxSize if the": [let-volume-grow]
     "ExpansionFails: remove the cause that": [repair-platform]
-  BorealisStorageFull:
-    Allow the volume to grow: [let-volume-grow, expand-claim, drop-table]
-  BorealisStorageNearlyFull:
-    Condition StorageSpace says what prevents: [let-volume-grow]
+  BorealisStorageFull: &storage-full
+    Increase spec.storage.maxSize if the StorageClass: [let-volume-grow]
+    If the database is read-only: [let-volume-grow, expand-claim, drop-table]
+  BorealisStorageNearlyFull: *storage-full
   BorealisSwitchoverWaits:
     "NoSuccessor or CatchingUp: add a": [add-reader]
     To withdraw the request, also: [cancel-switchover]
@@ -648,20 +646,21 @@ runbooks:
     If the statement is expected: [set-threshold]
   BorealisUpgradeStalled:
     Revert to the previous image: [change-image]
-  BorealisVolumeAtRisk:
+  BorealisVolumeAtRisk: &volume-at-risk
+    Do not drain Kubernetes nodes: []
     If both storage nodes of: [bring-nodes-back]
-  BorealisVolumeDegraded:
-    The remedy depends on the: []
+    Otherwise, the remedy depends on: []
     "catching-up: wait while borealis_storage_flush_lsn advances": []
     "not-responding or missing: bring its": [bring-nodes-back]
     "failed or disk-lost: see BorealisMemberLost": []
     If the node does not: []
-  BorealisWraparoundImminent:
+  BorealisVolumeDegraded: *volume-at-risk
+  BorealisWraparoundImminent: &wraparound
     First remove what holds vacuum: [end-prepared]
     For a session or a: [vacuum]
     Autovacuum processes the shared catalogs: []
-  BorealisWraparoundNear:
-    Follow the steps for an: [set-threshold]
+    If you have raised autovacuum_freeze_max_age: [set-threshold]
+  BorealisWraparoundNear: *wraparound
   BorealisWritesThrottled:
     If the materializer's Kubernetes node: [delete-pod]
     To accept a larger volume: [end-back-pressure]

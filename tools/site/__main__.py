@@ -14,6 +14,7 @@ import yaml
 
 from tools.site import ROOT
 from tools.site.pages import copy_pages, render_navigation
+from tools.site.redirects import add_redirects
 
 MERMAID: Final = ROOT / ".programs" / "mermaid" / "bin" / "mermaid.js"
 COLOUR: Final = re.compile(r"\x1b\[[\d;]*m")
@@ -38,6 +39,10 @@ def build_site(root: Path, target: Path) -> None:
         if done.returncode:
             report = COLOUR.sub("", done.stdout + done.stderr)
             raise SiteFailed(report.partition("Traceback")[0] if "--strict flag is set" in report else report)
+        try:
+            add_redirects(Path(scratch, settings["site_dir"]))
+        except FileExistsError as error:
+            raise SiteFailed(f"redirects.yaml would replace the page {Path(error.filename).name}") from error
         if target.exists():
             shutil.rmtree(target)
         shutil.copytree(Path(scratch, settings["site_dir"]), target)

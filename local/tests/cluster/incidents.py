@@ -19,7 +19,7 @@ from borealis_manage.mysql_uri import is_mysql, parse_mysql_uri
 from borealis_manage.operations.sessions.ending import Selection, end_sessions
 
 from tests.prometheus import Prometheus
-from tests.repository import ROOT
+from tests.remedies.runbooks import Runbook, read_runbooks
 from tests.suites import FULL
 
 USER = "web"
@@ -50,6 +50,11 @@ class Incident:
     alert: str
     finding: dict[str, str] = field(default_factory=dict)
 
+    @property
+    def runbook(self) -> Runbook:
+        """The alert's section of the runbooks."""
+        return read_runbooks()[self.alert]
+
     def is_firing(self) -> bool:
         """Return whether Prometheus fires the alert."""
         labels = f'alertname="{self.alert}",dbcluster="{self.cluster.name}",alertstate="firing"'
@@ -62,7 +67,8 @@ class Incident:
             return any(it["reason"] == reason and cause in it["message"] for it in self.cluster.status()["conditions"])
 
         self.cluster.until(lambda: self.is_firing() and is_reported(), f"no {reason} by {cause}", seconds=ALERT_S)
-        overview = json.loads(self.cluster.borealis(*self._read_command("borealis status", {}), "-o", "json"))
+        status = self._read_command(self.runbook.introduction, "borealis status", {})
+        overview = json.loads(self.cluster.borealis(*status, "-o", "json"))
         [self.finding] = [each for each in overview["findings"] if each["subject"] == reason]
         print(self.finding)  # noqa: T201 (pytest shows it after a failure)
         assert cause in self.finding["message"]
@@ -70,20 +76,20 @@ class Incident:
 
     def run(self, part: str, **values: object) -> None:
         """Run the runbook's command that contains `part`, with values for its words in capitals."""
-        self.cluster.borealis(*self._read_command(part, values))
+        self.cluster.borealis(*self._read_command(self.runbook.text, part, values))
 
     def suggests(self, part: str, **values: object) -> bool:
         """Return whether the remedy in the status is that command of the runbook."""
-        words = [it for it in self._read_command(part, values) if it not in ("--namespace", "default", "--yes")]
+        command = self._read_command(self.runbook.text, part, values)
+        words = [it for it in command if it not in ("--namespace", "default", "--yes")]
         return shlex.split(self.finding["remedy"].split("`")[1]) == ["borealis", *words]
 
     def await_end(self) -> None:
         """Wait until the alert has ended."""
         self.cluster.until(lambda: not self.is_firing(), f"{self.alert} does not end", seconds=ALERT_S)
 
-    def _read_command(self, part: str, values: dict[str, object]) -> list[str]:
-        lines = (ROOT / "docs" / "runbooks" / f"{self.alert}.md").read_text().splitlines()
-        [line] = [each for each in lines if each.startswith("borealis ") and part in each]
+    def _read_command(self, text: str, part: str, values: dict[str, object]) -> list[str]:
+        [line] = [each for each in text.splitlines() if each.startswith("borealis ") and part in each]
         instance = self.finding.get("message", "").removeprefix("on ").partition(",")[0]
         known = {"NAME": self.cluster.name, "NAMESPACE": "default", "INSTANCE": instance, **values}
         return shlex.split(re.sub("[A-Z]+", lambda word: str(known.get(word[0], word[0])), line))[1:]

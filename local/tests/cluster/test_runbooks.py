@@ -16,7 +16,7 @@ import pymysql
 import pytest
 
 from tests.remedies import read_catalogue
-from tests.remedies.runbooks import PROGRAM, list_commands, read_runbooks
+from tests.remedies.runbooks import PROGRAM, list_all_commands
 from tests.remedies.user import serving_user
 
 from .test_sessions import Application, running_shop
@@ -27,8 +27,7 @@ COMMANDS = {  # each with what the catalogue says about it
     command: {
         key: rule[key] for part, rule in CATALOGUE["commands"].items() if re.search(part, command) for key in rule
     }
-    for page in read_runbooks().values()
-    for command in list_commands(page)
+    for command in list_all_commands()
 }
 REFUSED = {  # on MySQL: the statement, and what its error says to do instead
     "alter table bare add id serial": (

@@ -16,7 +16,8 @@ NAMED: Final = 3  # dangers in one message
 # Any user of the database chooses such names, and an administrator pastes the command into a shell
 _PLAIN: Final = re.compile(r"\w[\w.:@=+/-]*", re.ASCII)
 _VACUUM: Final = "run VACUUM in that database: see docs/guides/wraparound.md"
-_RAISE_LIMIT: Final = "end idle sessions, or raise that limit: see docs/runbooks/BorealisConnectionsNearLimit.md"
+_SEE_CONNECTIONS: Final = "see docs/runbooks/connections.md#borealisconnectionsnearlimit"
+_RAISE_LIMIT: Final = f"end idle sessions, or raise that limit: {_SEE_CONNECTIONS}"
 _IN_SECONDARY: Final = (
     f"make the query work in spec.monitoring.queries of the primary region, from which {MONITOR_ROLE} and its "
     "privileges are replicated"
@@ -27,14 +28,14 @@ _WITHOUT_CULPRIT: Final[Mapping[str, str]] = {
     DangerReason.WRAPAROUND_NEAR: _VACUUM,
     DangerReason.ROLE_NEAR_LIMIT: _RAISE_LIMIT,
     DangerReason.DATABASE_NEAR_LIMIT: _RAISE_LIMIT,
-    DangerReason.PAGE_TABLES_LARGE: (
-        "use fewer connections, or set spec.instance.hugePages: see docs/runbooks/BorealisConnectionsNearLimit.md"
-    ),
+    DangerReason.PAGE_TABLES_LARGE: f"use fewer connections, or set spec.instance.hugePages: {_SEE_CONNECTIONS}",
     DangerReason.HISTORY_LIST_LONG: "if it keeps growing, write less or raise spec.parameters.innodb_purge_threads",
-    DangerReason.SEQUENCE_NEAR_END: "change the column to bigint: see docs/runbooks/BorealisSequenceNearEnd.md",
+    DangerReason.SEQUENCE_NEAR_END: (
+        "change the column to bigint: see docs/runbooks/databases.md#borealissequencenearend"
+    ),
     DangerReason.METRIC_QUERY_FAILS: (
-        f"correct spec.monitoring.queries, or grant {MONITOR_ROLE} what the query reads: see "
-        "docs/runbooks/BorealisMetricQueryFails.md"
+        f"correct spec.monitoring.queries, or grant {MONITOR_ROLE} what the query reads: "
+        "see docs/runbooks/databases.md#borealismetricqueryfails"
     ),
 }
 
