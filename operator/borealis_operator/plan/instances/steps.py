@@ -6,7 +6,6 @@ A user's DBInstance with an invalid spec gets no pod, and blocks nothing else.
 import hmac
 from collections.abc import Iterator
 
-from borealis_engine.contract.versions import Level
 from borealis_engine.contract.volume import VolumeConfig
 
 from borealis_operator.api.cluster import Cluster
@@ -54,7 +53,7 @@ def instance_steps(a: InstancesAssessment) -> Iterator[Action]:
     yield from _keep_instances(a)
     if config.regions and not config.regions.seeded:
         return  # no server could start
-    pods = list(source_key_steps(a.facts)) or list(_keep_pods(a, config)) or list(_replace_unable(a))
+    pods = list(source_key_steps(a.facts)) or list(_keep_pods(a, config))
     yield from pods or rollout_steps(a.facts, a.restarts)
     yield from _label_roles(a.facts)
 
@@ -105,26 +104,6 @@ def _keep_pods(a: InstancesAssessment, config: VolumeConfig) -> Iterator[Action]
     for instance in plan.bare if image else ():
         if entitled[instance.name].gets_pod:
             yield _make_pod(a, config, entitled[instance.name], ground)
-
-
-def _replace_unable(a: InstancesAssessment) -> Iterator[Action]:
-    """While there is no writer, delete instance pods whose replay has stopped and whose old release cannot resume it.
-
-    The rolling upgrade would replace them too, but it waits for a writer, which these pods cannot become.
-    """
-    for pod in a.facts.instance_pods if a.facts.writer is None else ():
-        status = pod.instance_status
-        if (
-            status
-            and status.replay_error
-            and status.protocol < Level.RECOVERY
-            and pod.name in a.due
-            and not pod.terminating
-        ):
-            yield Delete(kind="Pod", name=pod.name, uid=pod.uid)
-            yield Announce(
-                reason="InstanceReplaced", message=f"{pod.name} is deleted: its release cannot resume replay"
-            )
 
 
 def _has_only_copy(facts: Facts, pod: Pod) -> bool:

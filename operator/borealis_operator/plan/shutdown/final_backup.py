@@ -2,11 +2,8 @@
 
 from collections.abc import Iterator
 
-from borealis_engine.contract.versions import Level
-
 from borealis_operator.plan.actions import AskFinalBackup
 from borealis_operator.plan.assessment import Assessment
-from borealis_operator.plan.compatibility import find_older
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.instances.backup import READY
 from borealis_operator.plan.lifecycle.agenda import Removed
@@ -45,9 +42,6 @@ def explain_backup_wait(a: Assessment) -> tuple[str, str]:
     reached = a.instances.backup
     if reached is None:
         return "BackupHeldUp", "spec.backup is wrong, see condition Reconciled"
-    if older := find_older(a.facts.materializer_pods, Level.EXTENSIBLE):
-        remedy = "name this release's image in engine.images of the chart, and delete that pod"
-        return "BackupHeldUp", f"{older[0]} is of an earlier release, which cannot finish a backup; {remedy}"
     if reached.trouble:
         return "BackupHeldUp", reached.trouble[:500]
     return "Copying", describe_maker(a.facts, a.storage.pages)[:500]

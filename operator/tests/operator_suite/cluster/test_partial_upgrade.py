@@ -1,16 +1,13 @@
-"""An upgrade that has left something behind: the CRDs, the engine's image, or a pod on a dead node."""
-
-from dataclasses import replace
+"""An upgrade that has left something behind: the CRDs, or a pod on a dead node."""
 
 import pytest
 from borealis_engine.contract.versions import Level
 from borealis_operator.kube.testing import FakeKube
 from borealis_operator.render.objects import rfc3339
 
-from ..pods.placed import pods, start
+from ..pods.placed import start
 from ..stage import KEY, Stage, told
 from ..storage.lost_member import VICTIM
-from .test_final_backup import backup, handle, metadata
 from .test_releases import report_release
 
 
@@ -33,16 +30,6 @@ async def test_fields_that_old_crds_drop_are_not_written_in_every_pass(
     stage.now += 60.0
     await stage.settle()
     assert (len(stage.status["members"]), stage.status["architecture"]) == (6, "amd64")
-
-
-async def test_a_deletion_names_a_materializer_that_cannot_finish_the_backup(stage: Stage) -> None:
-    await start(stage)
-    backup(stage)
-    uid = pods(stage, "materializer")[0]["metadata"]["uid"]
-    stage.world.statuses[uid] = replace(stage.world.statuses[uid], protocol=Level.TIME_TRAVEL)
-    metadata(stage)["deletionTimestamp"] = rfc3339(stage.now)
-    assert not await handle(stage, 2)
-    assert "engine.images" in told(stage)["BackupIncomplete"]["message"]
 
 
 async def test_a_deleted_pod_on_a_dead_node_is_not_incompatible_for_ever(running: Stage) -> None:

@@ -4,7 +4,6 @@ from dataclasses import replace
 
 import pytest
 from borealis_engine.contract.status import BackupStatus, InstanceStatus, ResyncStatus, Role
-from borealis_engine.contract.versions import Level
 from borealis_operator.plan.lifecycle.only_copy import PATIENCE_S
 from borealis_operator.render.objects import rfc3339
 
@@ -285,25 +284,3 @@ async def test_a_backtrack_that_has_not_begun_does_not_hold_up_the_resynchroniza
             stage.world.statuses[uid] = replace(status, differing=("app.t",))
     await stage.reconciler.once(KEY)
     assert status_of(stage, writer).resync is not None
-
-
-async def test_stranded_instances_of_the_last_release_are_replaced_without_a_writer(stage: Stage) -> None:
-    stage.declare({"readers": 1, "engine": "mysql"})
-    await stage.settle()
-    old = {name for name in stage.named("Pod") if "-instance-" in name}
-    lost = {"role": Role.ATTACHING, "ready": False, "replay_error": "error 1032", "protocol": Level.REGIONS}
-
-    async def run_pass() -> set[str]:
-        for name in old & set(stage.named("Pod")):
-            uid = stage.pod(name)["metadata"]["uid"]
-            stage.world.statuses[uid] = replace(stage.world.statuses[uid], **lost)
-        await stage.reconciler.once(KEY)
-        return {
-            name for name in old & set(stage.named("Pod")) if "deletionTimestamp" not in stage.pod(name)["metadata"]
-        }
-
-    assert await run_pass() == old  # their successors would be of the same release
-    change(stage, instance={"dbInstanceClass": "db.medium"})
-    assert await run_pass() == set()
-    await stage.settle()
-    assert len(stage.world.writers()) == 1
