@@ -98,7 +98,8 @@ PATH = re.compile(r"(?<![\w./-])docs/[\w./-]*\w")
 
 
 def test_every_page_that_a_file_names_exists() -> None:
-    named = {(str(file), path) for file, text in texts().items() for path in PATH.findall(text)}
+    files = {file: text for file, text in texts().items() if file.name != "redirects.yaml"}  # test_site.py checks it
+    named = {(str(file), path) for file, text in files.items() for path in PATH.findall(text)}
     assert len(named) > 50
     decisions = {f"{DECISIONS}/{page.name[:3]}" for page in (ROOT / DECISIONS).iterdir()}
     assert [(file, path) for file, path in sorted(named) if path not in decisions and not (ROOT / path).exists()] == []

@@ -112,12 +112,12 @@ def test_the_page_of_an_alert_redirects_to_its_section():
 @pytest.mark.parametrize(
     ("new", "url", "script"),
     [
-        ("docs/guides/new.md#part", "new.html#part", '"new.html#part"'),
-        ("docs/design/README.md", "../design/index.html", '"../design/index.html" + location.hash'),
+        ("guides/new.md#part", "new.html#part", '"new.html#part"'),
+        ("design/README.md", "../design/index.html", '"../design/index.html" + location.hash'),
     ],
 )
 def test_a_redirect_keeps_the_readers_anchor_unless_it_has_its_own(new, url, script):
-    text = render_redirect(Path("docs/guides/old.md"), new)
+    text = render_redirect(Path("guides/old.md"), new)
     assert Page(text).links == {url}
     assert f"location.replace({script})" in text
 
