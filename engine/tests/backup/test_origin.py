@@ -10,13 +10,13 @@ from unittest.mock import Mock
 
 import pytest
 from borealis_engine.contract.backup import BackupPlace
-from borealis_engine.contract.volume import Epoch, Lsn
+from borealis_engine.contract.volume import Epoch, Lsn, format_lsn
 from borealis_engine.engines.postgres.engine import PostgresEngine
 from borealis_engine.instance.images.starting_image import LaterImage
 from borealis_engine.instance.sql_engine.setup import InstanceSetup, LocalSettings
 from borealis_engine.offsite.backup import origin as origin_module
 from borealis_engine.offsite.backup.origin import BackupOrigin
-from borealis_engine.offsite.backup.store.contents import Contents
+from borealis_engine.offsite.backup.store.contents import Contents, Mark
 from borealis_engine.offsite.backup.store.errors import StoreFailed
 from borealis_engine.offsite.backup.store.object_store import ObjectInfo, ObjectStore
 from borealis_engine.offsite.backup.verification import Verifier
@@ -91,6 +91,16 @@ async def test_an_encrypted_backup_has_no_plain_image_and_does_not_turn_plain(ba
     await backup.begin()
     with pytest.raises(ImageNotMade, match="the backup should be encrypted, but is not"):
         await origin.find_log()
+
+
+async def test_the_latest_point_is_refused_if_the_last_log_objects_are_lost(backup: FakeBackup) -> None:
+    await backup.contents.put_mark(Mark(end=Lsn(3 * SIZE), at=3.0))
+    remaining = format_lsn(Lsn(2 * SIZE))
+    with pytest.raises(ImageNotMade, match=f"has lost its last commits.* spec.source.lsn {remaining}"):
+        await open_origin(backup).find_log()
+    assert (await open_origin(backup, remaining).find_log()).end == 2 * SIZE
+    await put_log(backup.contents, 2 * SIZE, 3 * SIZE)
+    assert (await open_origin(backup).find_log()).end == 3 * SIZE
 
 
 async def test_damaged_pages_are_refused(backup: FakeBackup) -> None:

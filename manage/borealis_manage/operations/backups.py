@@ -11,6 +11,7 @@ from typing import Final
 
 from borealis_engine.contract.backup import find_owner
 from borealis_engine.contract.encryption import WrappedRing
+from borealis_engine.contract.volume import format_lsn
 from borealis_engine.offsite.backup.store import choice, survey
 from borealis_engine.offsite.backup.store.contents import IMAGE_VARIANT, About, Contents, Restorable, read_major
 from borealis_engine.offsite.backup.store.key_ring import read_key_ring
@@ -163,6 +164,9 @@ def _mapping_errors(subject: str) -> Iterator[None]:
         raise InvalidArgument(str(error), field=UID, remedy=("choose one with ", UID), reason="Ambiguous") from error
     except choice.BackupNotChosen as error:
         raise NotFound(str(error), field=UID, remedy=ANOTHER) from error
+    except choice.LastCommitsLost as error:
+        accept = ("recover its objects, or accept the loss with ", Argument("to", format_lsn(error.end)))
+        raise InvalidState(f"{subject}: {error}", remedy=accept, reason="LogMissing") from error
     except choice.PointNotReached as error:
         remedy = (TIME, " sets spec.source.time, and ", *ANOTHER)
         raise InvalidArgument(f"{subject}: {error}", field=TIME, remedy=remedy, reason="PointNotReached") from error

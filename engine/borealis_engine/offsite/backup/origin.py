@@ -22,6 +22,7 @@ from borealis_engine.offsite.backup.blob_finder import BlobFinder
 from borealis_engine.offsite.backup.borrowed_backup import REPAIR_HINT, borrow
 from borealis_engine.offsite.backup.store.choice import (
     AmbiguousBackup,
+    LastCommitsLost,
     NotRestorable,
     choose_backup,
     choose_history,
@@ -211,6 +212,9 @@ class BackupOrigin:
             yield
         except AmbiguousBackup as error:
             raise ImageNotMade(f"{error}. Name one in {self.field}.uid") from error
+        except LastCommitsLost as error:
+            accept = f"accept the loss in a new DBCluster with spec.source.lsn {format_lsn(error.end)}"
+            raise ImageNotMade(f"{error}: recover its objects, or {accept}") from error
         except (NotRestorable, StoreFailed, ObjectMalformed) as error:
             raise ImageNotMade(str(error)) from error
 

@@ -9,15 +9,14 @@ from borealis_engine.contract.backup import find_owner
 from borealis_engine.contract.dbcluster.phases import Phase
 from borealis_engine.contract.dbcluster.status import read_status
 from borealis_engine.contract.encryption import WrappedRing
-from borealis_engine.contract.volume import format_lsn
-from borealis_engine.offsite.backup.store.contents import About, Contents, find_backups, read_major
+from borealis_engine.offsite.backup.store.contents import About, find_backups, read_major
 from borealis_engine.offsite.backup.store.holds import list_holds
 from borealis_engine.offsite.backup.store.key_ring import read_key_ring
 from borealis_engine.offsite.backup.store.object_store import ObjectStore
 from borealis_engine.offsite.backup.store.platform import Platform, read_platform
 from borealis_engine.volume.core.point import Point
 
-from borealis_manage.errors import InvalidArgument, InvalidState, NotFound
+from borealis_manage.errors import InvalidArgument, NotFound
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import backups, clusters
 from borealis_manage.operations.object_stores import StoreAccess, read_store
@@ -43,8 +42,6 @@ def find_source(store: StoreAccess, cluster: str, point: Point, uid: str) -> Exp
 
     async def describe(opened: ObjectStore) -> ExportSource:
         contents, restorable = await backups.choose_point(opened, cluster, point, asked=uid, live=store.uid)
-        if point == Point():
-            await _require_last_commits(contents)
         return ExportSource(
             about=replace(await contents.about(), major=await read_major(contents, restorable.image)),
             point=point,
@@ -53,19 +50,6 @@ def find_source(store: StoreAccess, cluster: str, point: Point, uid: str) -> Exp
         )
 
     return read_store(store, describe)
-
-
-async def _require_last_commits(contents: Contents) -> None:
-    """Raise InvalidState if the backup has recorded more log than it has."""
-    if (marked := await contents.find_marked_end()) > contents.end:
-        await contents.read()  # a running cluster may have written both since
-    if marked > contents.end:
-        end = format_lsn(contents.end)
-        raise InvalidState(
-            f"the backup has lost its last commits, from {end} to {format_lsn(marked)}",
-            remedy=("recover its objects, or accept the loss with ", Argument("to", end)),
-            reason="LogMissing",
-        )
 
 
 def find_snapshot(store: StoreAccess, cluster: str, name: str, uid: str) -> tuple[Point, str]:

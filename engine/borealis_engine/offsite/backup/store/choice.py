@@ -34,6 +34,14 @@ class PointNotReached(NotRestorable):
     """The backup has no page image and log that reach the recovery target."""
 
 
+class LastCommitsLost(PointNotReached):
+    """The backup has recorded that it had more log than it has now. Its log reaches only `end`."""
+
+    def __init__(self, end: Lsn, marked: Lsn) -> None:
+        super().__init__(f"the backup has lost its last commits, from {format_lsn(end)} to {format_lsn(marked)}")
+        self.end = end
+
+
 class BackupNotChosen(NotRestorable):
     """No backup could be selected for a restore, because the object store has no matching backup, or several."""
 
@@ -144,6 +152,8 @@ async def choose_restorable(contents: Contents, point: Point) -> Restorable:
     Raise PointNotReached, listing the restorable ranges, if there is none. StoreFailed and ObjectMalformed propagate.
     """
     await contents.read()
+    if point.lsn is None and point.time is None:
+        await _require_last_commits(contents)
     if (chosen := await _find_image(contents, point)) is not None:
         return chosen
     periods = await find_periods(contents)
@@ -155,6 +165,13 @@ async def choose_restorable(contents: Contents, point: Point) -> Restorable:
             f"the last commits in the backup have no whole image yet: name a time in spec.source. {has}"
         )
     raise PointNotReached(f"the backup does not reach the point. {has}; {OUTSIDE}")
+
+
+async def _require_last_commits(contents: Contents) -> None:
+    if (marked := await contents.find_marked_end()) > contents.end:
+        await contents.read()  # a running cluster may have written both since
+    if marked > contents.end:
+        raise LastCommitsLost(contents.end, marked)
 
 
 async def _find_image(contents: Contents, point: Point) -> Restorable | None:
