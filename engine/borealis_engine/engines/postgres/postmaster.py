@@ -1,6 +1,5 @@
 """Starts and signals the postmaster, and inspects its state without a database session."""
 
-import ctypes
 import signal
 import subprocess
 import time
@@ -14,6 +13,7 @@ from borealis_engine.engines.postgres.backend_watch import BackendWatch
 from borealis_engine.engines.postgres.serverlog import ServerLog
 from borealis_engine.service.host.account import Account
 from borealis_engine.service.host.errors import ServerDied
+from borealis_engine.service.host.libc import LIBC
 from borealis_engine.service.host.process import STOP_GRACE_S, Launcher, ServerProcess, end_all_in, reap
 
 # SIGQUIT is the immediate shutdown, and SIGINT the fast one, which hangs without a quorum
@@ -21,7 +21,6 @@ LAUNCHER: Final = Launcher(halt=signal.SIGQUIT, shut_down=signal.SIGINT, hidden=
 START_S: Final = 60.0  # seconds without progress after which a PostgreSQL that accepts no session counts as dead
 LOOK_S: Final = 0.02  # polling interval in seconds during a trial start
 _IPC_RMID: Final = 0
-_LIBC: Final = ctypes.CDLL(None, use_errno=True)
 
 
 class Postmaster(ServerProcess):
@@ -100,7 +99,7 @@ def release_memory(data: Path) -> None:
     """Remove the System V shared memory segment of a killed postmaster. Line 7 of postmaster.pid names it."""
     with suppress(OSError, IndexError, ValueError):
         segment = int((data / "postmaster.pid").read_bytes().splitlines()[6].split()[1])
-        _LIBC.shmctl(segment, _IPC_RMID, None)
+        LIBC.shmctl(segment, _IPC_RMID, None)
 
 
 def clear_sockets(run: Path) -> None:

@@ -1,17 +1,16 @@
 """Makes the files of an export survive a crash of the machine. The servers of Borealis never sync their own."""
 
-import ctypes
 import os
 from pathlib import Path
+
+from borealis_engine.service.host.libc import LIBC, require_success
 
 
 def sync_file_system(folder: Path) -> None:
     """Write all changes of the folder's file system to its disk. Raise OSError if any write has failed."""
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     try:
-        if ctypes.CDLL(None, use_errno=True).syncfs(descriptor):
-            code = ctypes.get_errno()
-            raise OSError(code, os.strerror(code), str(folder))
+        require_success(LIBC.syncfs(descriptor), str(folder))
     finally:
         os.close(descriptor)
 

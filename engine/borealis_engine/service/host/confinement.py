@@ -17,6 +17,7 @@ from typing import Final
 
 from borealis_engine.service.host import landlock
 from borealis_engine.service.host.landlock import FileAccess
+from borealis_engine.service.host.libc import LIBC, require_success
 
 ENFORCED: Final = "enforced"
 OFF: Final = "off"
@@ -107,8 +108,7 @@ def open_ruleset() -> Iterator[int | None]:
 
 def hide_own_memory() -> None:
     """Keep other processes of this user from reading this one's memory, also on a kernel without Landlock."""
-    if ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_DUMPABLE, *map(ctypes.c_ulong, (0, 0, 0, 0))):
-        raise OSError(code := ctypes.get_errno(), os.strerror(code))
+    require_success(LIBC.prctl(_PR_SET_DUMPABLE, *map(ctypes.c_ulong, (0, 0, 0, 0))))
 
 
 def _list_beside(top: Path, hidden: Collection[Path]) -> Iterator[Path]:

@@ -6,11 +6,12 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
+from borealis_engine.service.host.libc import LIBC, require_success
+
 PAGE: Final = 8 << 10
 PROBE: Final = 32 * PAGE  # larger than a record of ZFS
 _PUNCH_HOLE: Final = 3  # FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE
 _BTRFS: Final = 0x9123683E  # f_type of statfs(2)
-_LIBC: Final = ctypes.CDLL(None, use_errno=True)
 
 
 def explain_kept_holes(folder: Path) -> str:
@@ -35,12 +36,10 @@ def explain_kept_holes(folder: Path) -> str:
 
 def punch_hole(descriptor: int, offset: int, size: int) -> None:
     """Deallocate a range of a file."""
-    if _LIBC.fallocate(descriptor, _PUNCH_HOLE, ctypes.c_int64(offset), ctypes.c_int64(size)):
-        raise OSError(code := ctypes.get_errno(), os.strerror(code))
+    require_success(LIBC.fallocate(descriptor, _PUNCH_HOLE, ctypes.c_int64(offset), ctypes.c_int64(size)))
 
 
 def _read_type(descriptor: int) -> int:
     result = (ctypes.c_long * 32)()  # struct statfs, which begins with the type
-    if _LIBC.fstatfs(descriptor, result):
-        raise OSError(code := ctypes.get_errno(), os.strerror(code))
+    require_success(LIBC.fstatfs(descriptor, result))
     return int(result[0]) & 0xFFFFFFFF

@@ -4,10 +4,11 @@ A restricted process and its descendants also cannot trace any process outside t
 """
 
 import ctypes
-import os
 import struct
 from enum import IntFlag
 from typing import Final
+
+from borealis_engine.service.host.libc import LIBC, require_success
 
 _CREATE_RULESET: Final = 444  # the numbers of the system calls, on all architectures
 _ADD_RULE: Final = 445
@@ -15,7 +16,6 @@ _RESTRICT_SELF: Final = 446
 _ASK_VERSION: Final = 1
 _PATH_BENEATH: Final = 1
 _PR_SET_NO_NEW_PRIVS: Final = 38
-_LIBC: Final = ctypes.CDLL(None, use_errno=True)
 
 
 class FileAccess(IntFlag):
@@ -50,13 +50,11 @@ def allow(ruleset: int, place: int, access: FileAccess) -> None:
 
 def restrict_self(ruleset: int) -> None:
     """Enforce a ruleset on this thread and its future children. It takes no locks, so it may run after a fork."""
-    if _LIBC.prctl(_PR_SET_NO_NEW_PRIVS, *map(ctypes.c_ulong, (1, 0, 0, 0))):
-        raise OSError(code := ctypes.get_errno(), os.strerror(code))
+    require_success(LIBC.prctl(_PR_SET_NO_NEW_PRIVS, *map(ctypes.c_ulong, (1, 0, 0, 0))))
     _call(_RESTRICT_SELF, ruleset, 0)
 
 
 def _call(*arguments: int | bytes) -> int:
-    result = int(_LIBC.syscall(*(ctypes.c_long(each) if isinstance(each, int) else each for each in arguments)))
-    if result < 0:
-        raise OSError(code := ctypes.get_errno(), os.strerror(code))
-    return result
+    return require_success(
+        LIBC.syscall(*(ctypes.c_long(each) if isinstance(each, int) else each for each in arguments))
+    )

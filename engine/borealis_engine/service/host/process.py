@@ -20,6 +20,7 @@ from borealis_engine.service.host.account import Account
 from borealis_engine.service.host.confinement import open_ruleset
 from borealis_engine.service.host.errors import CommandFailed
 from borealis_engine.service.host.landlock import restrict_self
+from borealis_engine.service.host.libc import LIBC, require_success
 from borealis_engine.service.host.path_aliases import alias_descriptors
 
 STOP_GRACE_S: Final = 1.0  # seconds from the signal that halts a server to SIGKILL
@@ -28,7 +29,6 @@ STOP_GRACE_S: Final = 1.0  # seconds from the signal that halts a server to SIGK
 KILL_SHARE: Final = 0.1
 _PR_SET_PDEATHSIG: Final = 1
 _SYS_PIDFD_OPEN: Final = 434  # on amd64 and arm64
-_LIBC: Final = ctypes.CDLL(None, use_errno=True)
 _ours: set[int] = set()  # child processes that this module waits for; `reap_orphans` leaves them alone
 Child: TypeAlias = "subprocess.Popen[bytes]"
 
@@ -188,10 +188,7 @@ class ServerProcess:
 
 def open_pidfd(pid: int) -> int:
     """Return a descriptor that becomes readable when the process ends. conda's Python lacks `os.pidfd_open`."""
-    descriptor = int(_LIBC.syscall(ctypes.c_long(_SYS_PIDFD_OPEN), ctypes.c_long(pid), ctypes.c_long(0)))
-    if descriptor < 0:
-        raise OSError(code := ctypes.get_errno(), os.strerror(code))
-    return descriptor
+    return require_success(LIBC.syscall(ctypes.c_long(_SYS_PIDFD_OPEN), ctypes.c_long(pid), ctypes.c_long(0)))
 
 
 def choose_grace(lease: float) -> float:
@@ -238,6 +235,6 @@ def reap_orphans() -> None:
 
 
 def _prepare_child(at_parents_death: signal.Signals, ruleset: int | None) -> None:
-    _LIBC.prctl(_PR_SET_PDEATHSIG, at_parents_death)
+    LIBC.prctl(_PR_SET_PDEATHSIG, at_parents_death)
     if ruleset is not None:
         restrict_self(ruleset)
