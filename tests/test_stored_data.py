@@ -7,7 +7,6 @@ audit log. Then the regions are upgraded one after the other.
 import json
 import shutil
 import sys
-import time
 from pathlib import Path
 from typing import Any
 
@@ -47,12 +46,6 @@ def replicate(both: GlobalDatabase, statement: str) -> list[str]:
     rows = both.primary.local.ask(ROWS)
     both.until(lambda: both.secondary.peek(ROWS) == rows, "the secondary has other rows")
     return rows
-
-
-def await_backup(both: GlobalDatabase) -> None:
-    now = time.time()
-    statuses = StatusReader.of(both.primary.client, NAME)
-    both.until(lambda: statuses.is_backed_up(now), "the backup lacks commits")
 
 
 def restore(both: GlobalDatabase, name: str, engine: str, source: dict[str, Any]) -> list[str]:
@@ -120,7 +113,7 @@ def test_regions_backup_snapshot_and_audit_log_open_whole(release: str, engine: 
             both.order(Order.HEAL)
             rows = replicate(both, "insert into kept values (1, 'from the earlier release to this one')")
 
-            await_backup(both)
+            both.primary.local.await_backup()
             eu.local.borealis("local", "down")
             untouched = shutil.copytree(store, scratch / "untouched")
             eu.restart()
@@ -132,7 +125,7 @@ def test_regions_backup_snapshot_and_audit_log_open_whole(release: str, engine: 
 
             found = read_audit_log(eu)
             assert [each for each in found if each in records] == records
-            await_backup(both)
+            both.primary.local.await_backup()
             assert "all good" in eu.local.borealis("backup", "verify", NAME)
             backup = {"url": untouched.as_uri(), "cluster": NAME, "uid": eu.read()["metadata"]["uid"]}
             assert restore(both, "from-backup", engine, {"backup": backup}) == rows

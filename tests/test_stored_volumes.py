@@ -8,7 +8,6 @@ A fourth has the formats that 0.4.0 has introduced.
 import json
 import os
 import sys
-import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -130,9 +129,7 @@ def note(local: LocalCluster, text: str) -> None:
     """Commit a row, and wait until the backup has it."""
     local.ask("create table if not exists notes (note varchar(40) primary key)")
     local.ask(f"insert into notes values ('{text}')")
-    written = time.time()
-    statuses = StatusReader.of(local.client(), NAME)
-    local.until(lambda: statuses.is_backed_up(written), "the backup lacks a commit")
+    local.await_backup()
 
 
 def read_copy(local: LocalCluster, *command: str) -> list[str]:

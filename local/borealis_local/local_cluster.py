@@ -5,6 +5,7 @@ import os
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -22,6 +23,7 @@ from borealis_local import sessions
 from borealis_local.connection import connect_to
 from borealis_local.ledger.book import is_acked_after
 from borealis_local.state import State, read_identity
+from borealis_local.statuses import StatusReader
 
 COMMAND_S = 240
 RECOVERY_S = 90.0
@@ -140,6 +142,12 @@ class LocalCluster:
     ) -> None:
         """Wait until `condition` holds; AssertionError with `what`, status and logs after `seconds`."""
         eventually_sync(condition, lambda: f"{what}: {self._evidence()}", seconds=seconds, every=every)
+
+    def await_backup(self, *, seconds: float = RECOVERY_S) -> None:
+        """Wait until the backup has all commits so far."""
+        now = time.time()
+        statuses = StatusReader.of(self.client(), self.name)
+        self.until(lambda: statuses.is_backed_up(now), "the backup lacks commits", seconds=seconds)
 
     def healthy(self, readers: int = 2) -> bool:
         """Return whether the cluster is available with all readers and all storage nodes."""

@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 from borealis_local.local_cluster import LocalCluster
 from borealis_local.soak.startup import ENCRYPTED, start_cluster
-from borealis_local.statuses import StatusReader
 from borealis_manage.operations.clusters import cluster_path, object_path, render_object
 
 from tests.restored_disks import KINDS, MERGE, collection, copy_disk, restore
@@ -35,9 +34,7 @@ def local(scratch: Path) -> Iterator[LocalCluster]:
 def note(local: LocalCluster, text: str) -> None:
     """Commit a row, and wait until the backup has it."""
     local.ask(f"create table if not exists notes (note text); insert into notes values ('{text}')")
-    written = time.time()
-    statuses = StatusReader.of(local.client(), "quickstart")
-    local.until(lambda: statuses.is_backed_up(written), "the backup does not reach what was written")
+    local.await_backup()
 
 
 def read_copy(local: LocalCluster, name: str, source: dict[str, Any]) -> list[str]:

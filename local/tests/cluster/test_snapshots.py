@@ -1,6 +1,5 @@
 """Snapshots of one cluster: they get page images, go into the store of its backup, and outlive it there."""
 
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -72,9 +71,7 @@ def fill(local: LocalCluster, megabytes: int) -> None:
 def back_up(local: LocalCluster, statement: str) -> None:
     """Run a statement, and wait until the backup has it."""
     local.ask(statement)
-    written = time.time()
-    statuses = StatusReader.of(local.client(), "quickstart")
-    local.until(lambda: statuses.is_backed_up(written), "the backup does not reach what was written")
+    local.await_backup()
 
 
 def newest_image(statuses: StatusReader) -> int:

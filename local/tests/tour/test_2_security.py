@@ -24,7 +24,7 @@ def read_secret(shop, name, key):
 
 
 def test_key_rotation(tour, shop):
-    tour.await_backup()
+    tour.shop.await_backup()
     version = shop.status()["encryption"]["keyVersion"]
     new = secrets.token_bytes(32)
     apply_secret(shop, KEY, key=new, previous=read_secret(shop, KEY, "key"))

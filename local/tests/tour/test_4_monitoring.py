@@ -64,4 +64,4 @@ def test_stop_and_start_keep_the_load_history(tour, shop):
     shop.borealis("start", "shop")
     assert measure() > 0
     tour.await_commit()
-    tour.await_backup()
+    tour.shop.await_backup()

@@ -108,7 +108,7 @@ def test_export(tour, shop):
 
 
 def test_restore_after_deletion(tour, shop):
-    tour.await_backup()
+    tour.shop.await_backup()
     table = tour.create_table(1)
     point = time.time()
     shop.ask(f"insert into {table} values (2)")

@@ -131,11 +131,6 @@ class Tour:
     def await_commit(self) -> None:
         self.ledgers[-1].await_commit(since=time.time())
 
-    def await_backup(self) -> None:
-        now = time.time()
-        statuses = self.statuses()
-        self.shop.until(lambda: statuses.is_backed_up(now), "the backup does not advance", every=0.5)
-
     def await_replay(self, replica: LocalCluster) -> None:
         """Wait until a cluster's reader endpoint leads to a replica that has all commits so far."""
         uri = replica.uri(reader=True)

@@ -28,6 +28,7 @@ _DATABASES: Final = """
     select oid, namesend(datname), datallowconn from pg_database
     where datname <> 'template0' and datconnlimit <> -2 order by datname
 """
+_UNQUOTABLE: Final = frozenset('"$`\\')  # pg_ctl passes its paths to a shell, in double quotes
 _WITHOUT_PASSWORD: Final = "select namesend(rolname) from pg_authid where rolcanlogin and rolpassword is null"
 
 
@@ -67,7 +68,10 @@ class PostgresStockConversion:
     def render_start(self, data: Path, account: Account | None) -> list[str]:
         """Return a call of pg_ctl, which root makes as the owner of the files."""
         as_owner = ["runuser", "--user", account.name, "--"] if account else []
-        return [*as_owner, self._binaries.path("pg_ctl"), "start", "-D", str(data), "-l", str(data / "server.log")]
+        start = [self._binaries.path("pg_ctl"), "start"]
+        if _UNQUOTABLE.isdisjoint(str(data)):
+            return [*as_owner, *start, "-D", str(data), "-l", str(data / "server.log")]
+        return [*as_owner, "env", f"--chdir={data}", *start, "-D", ".", "-l", "server.log"]
 
 
 async def _clean_databases(connection: Session, address: SqlAddress, needs: Needs) -> None:
