@@ -121,6 +121,7 @@ def _scratch(directory: Path) -> Iterator[Path]:
 
 
 def _interrupted(signum: int, frame: FrameType | None) -> None:
+    signal.signal(signal.SIGTERM, lambda *_: None)  # make passes on a second one, which would interrupt the clean-up
     raise KeyboardInterrupt
 
 
