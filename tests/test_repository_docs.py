@@ -136,3 +136,50 @@ def test_links_lead_to_files_and_links_to_tests_to_tests() -> None:
             named += 1
             assert f"def {label}(" in target.read_text(encoding="utf-8"), f"{page}: {target} has no {label}"
     assert named > 20
+
+
+RELEASE_LINES = 40
+RELEASE_COLUMNS = 160
+MAY_NAME_RELEASES = ("docs/guides/upgrade.md", "docs/reference/formats.md")
+# The reference lists the values that this field accepts, and they are releases.
+COMPATIBLE_VALUES = re.compile(r"(?m)^\| `compatibleWith` \|(?:[^|]*\|){3}")
+
+
+def read_changelog() -> dict[str, list[str]]:
+    """Return the lines of each release, the newest release first."""
+    sections = (ROOT / "CHANGELOG.md").read_text(encoding="utf-8").split("\n## ")[1:]
+    return {section.partition("\n")[0]: section.partition("\n")[2].strip().splitlines() for section in sections}
+
+
+@pytest.mark.parametrize("release", read_changelog())
+def test_the_changelog_of_a_release_is_short(release: str) -> None:
+    lines = read_changelog()[release]
+    assert len(lines) <= RELEASE_LINES
+    assert [line for line in lines if len(line) > RELEASE_COLUMNS] == []
+
+
+def find_earlier_releases(text: str) -> list[str]:
+    """Return each mention of a release of the changelog other than the newest."""
+    _, *earlier = read_changelog()
+    mention = rf"(?<![\d.])(?:{'|'.join(map(re.escape, earlier))})(?!\.?\d)"
+    return re.findall(mention, COMPATIBLE_VALUES.sub("", text))
+
+
+def test_only_the_upgrade_guide_and_the_formats_name_earlier_releases() -> None:
+    manual = [page for page in pages() if page.startswith(("README.md", "docs/")) and page not in MAY_NAME_RELEASES]
+    assert len(manual) > 50
+    named = {page: find_earlier_releases((ROOT / page).read_text(encoding="utf-8")) for page in manual}
+    assert {page: releases for page, releases in named.items() if releases} == {}
+
+
+@pytest.mark.parametrize(
+    ("text", "found"),
+    [
+        ("A cluster that was created by release 0.3.0.", ["0.3.0"]),
+        ("Use `borealis/engine:17-0.2.0`", ["0.2.0"]),
+        ("pgvector 0.8.0 at 10.0.1.0/24", []),
+        ("| `compatibleWith` | string |  | `0.3.0`, `0.4.0` | Unlike 0.2.0 |", ["0.2.0"]),
+    ],
+)
+def test_what_counts_as_an_earlier_release(text: str, found: list[str]) -> None:
+    assert find_earlier_releases(text) == found

@@ -29,6 +29,7 @@ MARK = re.compile(r"^\s*<!-- run: (local|kind|no, .+) -->\s*$")
 LOCAL_PAGES = (
     "docs/start/quickstart.md",
     "docs/start/connect.md",
+    "docs/guides/mistakes.md",
     "docs/guides/time-travel.md",
     "docs/guides/databases.md",
 )

@@ -144,7 +144,7 @@ conditions:
         NoEvidence: No instance or materializer is reachable.
         NotCompared: None of the current pods has been compared yet.
     TransactionIdsSufficient:
-      means: PostgreSQL is far from [wraparound](../guides/wraparound.md). This and the next nine conditions are present only while they are False. Their message names the [culprit and the remedy](../guides/statistics.md#dangers).
+      means: PostgreSQL is far from [wraparound](../guides/wraparound.md). This and the next nine conditions are present only while they are False. Their message names the [culprit and the remedy](../guides/monitoring.md#dangers).
       false:
         WraparoundNear: The oldest transaction ID or multixact ID has reached `spec.monitoring.thresholds.transactionIdAge`.
         WraparoundImminent: It has also reached an age of 1.8 billion.
@@ -248,7 +248,7 @@ conditions:
         PasswordTooLong: The message gives the maximum length.
         NoAccess: Logging in with the Secret fails, and the writer cannot repair it. For example, its database was dropped.
       unknown:
-        NoEvidence: No writer has applied the password yet. In a secondary, no reader has checked it, which readers of release 0.2.0 cannot do.
+        NoEvidence: No writer has applied the password yet. In a secondary, no reader has checked it.
     ParametersApplied:
       means: Every instance runs with `spec.parameters`, `spec.monitoring` and `spec.publicStatements`.
       true:

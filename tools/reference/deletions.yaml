@@ -74,8 +74,8 @@ deletions:
       safeguard: Condition `SlotsHealthy` warns at three quarters of the limit. An edit of `wal_level`, `max_replication_slots` or that limit [waits](../guides/replication.md#changes-that-would-drop-a-slot) while it would drop a slot
       source: [engine/engines/postgres/slots/watch.py:_drop]
     - action: Logical replication slots that a new writer cannot keep
-      cause: Its parameters do not allow them, and the operator does not know of the slots, as when it adopts a volume that release 0.3.0 has left
-      safeguard: Such an edit waits, also across an adoption. To adopt a volume of release 0.3.0, keep the earlier `spec.parameters`. A backtrack or a regional failover [invalidates slots](../guides/replication.md#after-a-change-of-writer)
+      cause: Its parameters do not allow them, and the operator does not know of the slots, as when it adopts a volume whose configuration does not record them
+      safeguard: Such an edit waits, also across an adoption. To adopt [such an older volume](../guides/upgrade.md#from-030), keep the earlier `spec.parameters`. A backtrack or a regional failover [invalidates slots](../guides/replication.md#after-a-change-of-writer)
       source:
         - engine/engines/postgres/slots/lasting.py:adopt
         - engine/engines/postgres/slots/lasting.py:rewrite

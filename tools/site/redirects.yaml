@@ -84,3 +84,11 @@ docs/runbooks/BorealisWraparoundImminent.md: docs/runbooks/transactions.md#borea
 docs/runbooks/BorealisWraparoundNear.md: docs/runbooks/transactions.md#borealiswraparoundnear
 docs/runbooks/BorealisWritesThrottled.md: docs/runbooks/writer.md#borealiswritesthrottled
 docs/runbooks/BorealisZonesMissing.md: docs/runbooks/storage-nodes.md#borealiszonesmissing
+docs/guides/history.md: docs/guides/mistakes.md#find-the-mistake
+docs/guides/major-upgrade-mysql.md: docs/guides/major-upgrade.md#mysql
+docs/guides/privileges.md: docs/guides/access.md#privileges-of-the-master-user
+docs/guides/restore.md: docs/guides/backup.md#restore-from-a-backup
+docs/guides/sessions.md: docs/guides/load.md#blocking-sessions
+docs/guides/statistics.md: docs/guides/monitoring.md#dangers
+docs/guides/stop.md: docs/guides/maintenance.md#stop-and-start-a-cluster
+docs/guides/undo-tables.md: docs/guides/mistakes.md#restore-a-table-or-a-database

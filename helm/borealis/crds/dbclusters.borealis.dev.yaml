@@ -657,8 +657,8 @@ spec:
                   description: >-
                     Lets anyone who can reach port 7402, such as Prometheus, read the normalized statements of the last minute.
                     Condition WriterStable then shows those of a lost writer.
-                    borealis top and the console do not need it. Defaults to false, but to true for a cluster that was created
-                    by release 0.3.0 or earlier. Changes require no restart.
+                    borealis top and the console do not need it. Defaults to false, but to true for an older cluster whose volume
+                    lacks privateStatements (see docs/guides/upgrade.md). Changes require no restart.
                   type: boolean
                 enableIAMDatabaseAuthentication:
                   description: >-
@@ -1209,8 +1209,8 @@ spec:
                     confinement:
                       description: >-
                         Whether Linux's Landlock hides the agent's credentials from the database server and its extensions.
-                        Defaults to true, except in clusters that were created before release 0.5.0. A change causes a rolling
-                        restart.
+                        Defaults to true, except in an older cluster whose volume lacks confinedServers (see
+                        docs/guides/upgrade.md). A change causes a rolling restart.
                       type: boolean
                     hugePages:
                       description: >-
