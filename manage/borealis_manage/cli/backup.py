@@ -148,7 +148,8 @@ def verify(
     with output.errors_to_stderr(StoreUnreadable, status=UNREADABLE):
         chosen = backups.choose_uid(store, cluster, uid)
         output.note(f"verifying the backup of {cluster} with uid {chosen}")
-        checked = backups.verify_backup(store, cluster, uid, output.note)
+        with output.progress("reading its objects", aside=True) as progress:
+            checked = backups.verify_backup(store, cluster, uid, progress)
     key = AskedKey(key_id=kms_key_id, secret=kms_secret)
     checked = backup_keys.require_encryption(store, checked, key)
     if not skip_key:

@@ -8,7 +8,7 @@ import re
 import sys
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager
 from datetime import datetime
 from functools import partial
 from pathlib import Path
@@ -21,6 +21,7 @@ from rich.console import Console
 from rich.table import Column, Table
 from rich.text import Text
 
+from borealis_manage.cli.progress_lines import ProgressLines
 from borealis_manage.errors import CommandError, NotFound
 from borealis_manage.kube.scalars import TAG, needs_quotes
 from borealis_manage.phrases import Argument, Phrase, Reference, render_phrase
@@ -96,26 +97,26 @@ def confirm(question: str) -> None:
 
 @contextmanager
 def progress(first: str, *, aside: bool = False) -> Iterator[Progress]:
-    """Show progress until the block ends: one line that changes on a terminal, a line for each change in a pipe.
+    """Show progress until the block ends: one line that changes on a terminal, a line for each step in a pipe.
 
     `first` is the initial message. With `aside`, progress goes to stderr, so that stdout has only the result.
     """
     console = err if aside else out
+    if console.is_terminal and not console.is_dumb_terminal:
+        with console.status(_literal(first)) as status:
+            yield lambda phrase: status.update(_literal(word(phrase)))
+        return
     began = time.monotonic()
-    last = ""
-    with console.status(_literal(first)) if console.is_terminal else nullcontext() as status:
+    lines = ProgressLines()
 
-        def show_change(phrase: Phrase) -> None:
-            nonlocal last
-            text = word(phrase)
-            if text != last and status:
-                status.update(_literal(text))
-            elif text != last:
-                console.print(_literal(f"[{time.monotonic() - began:5.1f}s] {text}"))
-            last = text
+    def print_step(phrase: Phrase) -> None:
+        text = word(phrase)
+        seconds = time.monotonic() - began
+        if lines.admit(text, seconds):
+            console.print(_literal(f"[{seconds:5.1f}s] {text}"))
 
-        show_change(first)
-        yield show_change
+    print_step(first)
+    yield print_step
 
 
 @contextmanager

@@ -20,6 +20,7 @@ SHORTEST_S: Final = 0.04
 POLL_SHARE: Final = 1 / 100  # the poll interval as a fraction of the time waited so far
 UNNOTICED_S: Final = 45.0  # longer than a new operator needs to take the Lease over
 AWAY_S: Final = 60.0  # longer than an API server needs to restart
+STALLED_S: Final = 15.0  # after so long without a change, the cause of a routine step is shown in its place
 BUSY: Final = (429, 500, 502, 503, 504)  # transient HTTP statuses
 FOR_THE_OPERATOR: Final = "waiting for the operator"
 T = TypeVar("T")
@@ -30,6 +31,14 @@ class Done:
     """The result of a progress check when the request is complete."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RoutineStep:
+    """A short name for a step whose waits are normal, unless they last."""
+
+    title: str  # it changes whenever the step advances
+    cause: str  # what the step waits for now
+
+
 @dataclass(frozen=True, slots=True)
 class Pending:
     """The result of a progress check while the request is incomplete, with a message for the user."""
@@ -37,6 +46,7 @@ class Pending:
     message: Phrase
     noticed: bool = True  # whether an operator has seen the request
     reason: str = ""  # the operator's code for the wait, if it gives one
+    step: RoutineStep | None = None  # reported as progress in place of `message`, which a timeout error still has
 
 
 Verdict: TypeAlias = Done | Pending
@@ -54,6 +64,7 @@ class Wait:
         self._began = time.monotonic()
         self._uid = ""  # the uid of the object that the first poll found
         self._client: ApiClient | None = None  # created by the first poll, to reuse its connection
+        self._steps: dict[str, float] = {}  # when each routine step began, by title
 
     def until(self, read: Callable[[], T], judge: Callable[[T], Verdict]) -> T:
         """Call `read` repeatedly, and return its first result for which `judge` returns DONE."""
@@ -119,5 +130,11 @@ class Wait:
         if waited > self._seconds:
             overdue = f"{self._overdue} after {self._seconds:.0f} s, and keeps retrying: "
             raise TimedOut((overdue, *list_parts(pending.message)), reason=pending.reason)
-        self._progress(pending.message)
+        self._progress(self._describe(pending, waited))
         time.sleep(min(POLL_S, max(SHORTEST_S, POLL_SHARE * waited)))
+
+    def _describe(self, pending: Pending, waited: float) -> Phrase:
+        if (step := pending.step) is None:
+            return pending.message
+        began = self._steps.setdefault(step.title, waited)
+        return step.title if waited - began < STALLED_S else step.cause

@@ -1,9 +1,11 @@
 """Asks the operator to apply the restarts in `status.pendingMaintenance` now."""
 
+import re
+from collections.abc import Sequence
 from typing import Final
 
 from borealis_engine.contract.dbcluster.annotations import ANNOTATION_APPLY, ANNOTATION_RETENTION
-from borealis_engine.contract.dbcluster.conditions import ConditionType
+from borealis_engine.contract.dbcluster.conditions import ConditionType, StatusCondition
 from borealis_engine.contract.dbcluster.parts import MaintenanceEntry
 from borealis_engine.contract.dbcluster.status import read_status
 from borealis_engine.contract.operations import Operation
@@ -11,18 +13,18 @@ from borealis_engine.contract.operations import Operation
 from borealis_manage.errors import NotInstalled, Refused
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters, lifecycle
-from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict, Wait
+from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, RoutineStep, Verdict, Wait
 from borealis_manage.progress import Progress
 
-# The conditions that explain what a request is waiting for, and the reasons among them that mean it has not started
-SHOWN: Final = (
-    ConditionType.STORAGE_UP_TO_DATE,
-    ConditionType.SWITCHOVER_READY,
-    ConditionType.INSTANCES_UP_TO_DATE,
-    ConditionType.INSTANCES_RENEWED,
-    ConditionType.RECONCILED,
-)
-IDLE: Final = ("Scheduled", "EpochAhead")
+ROLLOUTS: Final[dict[str, str]] = {  # the conditions of rolling restarts, with the pods that each is about
+    ConditionType.STORAGE_UP_TO_DATE: "the storage nodes",
+    ConditionType.INSTANCES_UP_TO_DATE: "the instances",
+    ConditionType.INSTANCES_RENEWED: "the instances",
+}
+IDLE: Final = ("Scheduled", "EpochAhead")  # reasons of a rollout or a switchover that has not started
+ROUTINE: Final = ("Waiting", "CatchingUp")  # reasons for which most switchovers wait briefly
+# The parts of a rollout's message that list the remaining pods, or say that there are none
+_REMAINDER: Final = re.compile(r"; to be (restarted|renewed): .*|(; )?the last one was restarted(; )?")
 
 
 def list_pending(cluster: Object) -> tuple[MaintenanceEntry, ...]:
@@ -80,7 +82,36 @@ def maintenance_progress(cluster: Object) -> Verdict:
         return wait
     if running and running.kind == Operation.MAJOR_UPGRADE:
         return Pending(f"{cluster['metadata']['name']}: the major upgrade is {running.step}")
-    unmet = [each for each in map(status.condition, SHOWN) if each.is_false]
-    begun = [each.message for each in unmet if each.reason not in IDLE]
-    noticed = bool(begun) or any(each.state == "applying" for each in list_pending(cluster))
-    return Pending(f"{cluster['metadata']['name']}: {next(iter(begun), FOR_THE_OPERATOR)}", noticed=noticed)
+    return _describe_restarts(cluster)
+
+
+def _describe_restarts(cluster: Object) -> Pending:
+    """Return what a switchover or the rollouts wait for. An error of the operator comes first in each message."""
+    name = cluster["metadata"]["name"]
+    status = read_status(cluster)
+    reconciled = status.condition(ConditionType.RECONCILED)
+    prefix = f"{name}: {reconciled.message}; " if reconciled.is_false else f"{name}: "
+    switchover = status.condition(ConditionType.SWITCHOVER_READY)
+    if _is_active(switchover):
+        message = prefix + switchover.message
+        step = RoutineStep(title=f"{prefix}switching over to a reader", cause=message)
+        return Pending(message, step=step if switchover.reason in ROUTINE else None)
+    applying = [each for each in list_pending(cluster) if each.state == "applying"]
+    if rollouts := [each for each in map(status.condition, ROLLOUTS) if _is_active(each)]:
+        return _describe_rollouts(prefix, rollouts, left=len({pod for each in applying for pod in each.pods}))
+    if reconciled.is_false:
+        return Pending(f"{name}: {reconciled.message}")
+    return Pending(f"{name}: {FOR_THE_OPERATOR}", noticed=bool(applying))
+
+
+def _describe_rollouts(prefix: str, rollouts: Sequence[StatusCondition], *, left: int) -> Pending:
+    """Return the progress of the running rollouts, which have `left` pods still to restart."""
+    subjects = " and ".join(dict.fromkeys(ROLLOUTS[each.type] for each in rollouts))
+    title = f"restarting {subjects} (pods left: {left})" if left else "waiting for the restarted pods"
+    causes = dict.fromkeys(_REMAINDER.sub("", each.message) for each in rollouts)
+    step = RoutineStep(title=prefix + title, cause=prefix + "; ".join(causes))
+    return Pending(prefix + "; ".join(each.message for each in rollouts), step=step)
+
+
+def _is_active(condition: StatusCondition) -> bool:
+    return condition.is_false and condition.reason not in IDLE
