@@ -10,7 +10,7 @@ from typing import Final
 from borealis_engine.contract.dbcluster.phases import PAUSE_PHASES, SHUTDOWN_PHASES, Phase
 from borealis_engine.contract.encryption import INACCESSIBLE
 from borealis_engine.contract.operations import WaitReason
-from borealis_engine.contract.text import escape_line
+from borealis_engine.contract.text import abridge, escape_line
 from rich import box
 from rich.console import Console, Group, RenderableType
 from rich.table import Column, Table
@@ -35,6 +35,7 @@ from borealis_manage.operations.status.overview import (
 WIDTH: Final = 80
 CELL: Final = 23  # the width of a zone's cell: three cells with borders and padding take 79 columns
 LABEL: Final = 11
+NAMED_PODS: Final = 3  # of an earlier release; the others are counted
 ONE_COPY: Final = "(development profile: the data is lost if this disk is lost)"
 COLOURS: Final = {Health.OK: "green", Health.WARNING: "yellow", Health.FAILED: "red"}
 STATES: Final = {"not-responding": "no answer", "failing-over": "promoting", INACCESSIBLE: "no key"}  # shorter words
@@ -236,6 +237,17 @@ def _list_facts(overview: Overview, canvas: Canvas) -> Iterator[tuple[str, Text]
     if overview.maintenance_window:
         yield "Window", fact(overview.maintenance_window, "UTC")
     yield from (("Pending", fact(each.description, _describe_turn(each))) for each in overview.pending_maintenance)
+    yield from ((label, fact(*parts)) for label, *parts in _list_earlier_release(overview))
+
+
+def _list_earlier_release(overview: Overview) -> Iterator[tuple[str, ...]]:
+    """Yield a status row with the pods that run an earlier release, and a row that says what replaces them."""
+    if (earlier := overview.earlier_release) is None:
+        return
+    names = [name.removeprefix(f"{overview.name}-") for name in earlier.pods]
+    subject = "1 pod runs" if len(names) == 1 else f"{len(names)} pods run"
+    yield "Release", f"{subject} an earlier release than the operator", abridge(names, NAMED_PODS)
+    yield "", output.respell(earlier.remedy)
 
 
 def _list_caches(overview: Overview) -> Iterator[tuple[str, ...]]:
@@ -381,8 +393,11 @@ def draw_list(overviews: Sequence[Overview], canvas: Canvas, *, namespaces: bool
     columns = (Column(name, overflow="fold", no_wrap=name not in ("NAME", "FINDINGS")) for name in headers)
     table = Table(*columns, box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold")
     for each in overviews:
-        worst = "".join(finding.subject for finding in each.findings[:1])
-        more = len(each.findings) - 1
+        subjects = [finding.subject for finding in each.findings]
+        if each.earlier_release:
+            subjects.append("earlier release")
+        worst = "".join(subjects[:1])
+        more = len(subjects) - 1
         table.add_row(
             canvas.mark(each.health),
             canvas.text(f"{each.namespace}/{each.name}" if namespaces else each.name),

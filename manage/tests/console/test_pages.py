@@ -46,6 +46,16 @@ def test_the_overview_of_a_primary_has_the_lag_of_each_region_that_answers(brows
     assert "<td>unreachable</td><td></td>" in page
 
 
+def test_the_overview_names_the_pods_of_an_earlier_release(browser, home, shop):
+    message = "all pods can communicate with each other; these run an earlier release: shop-storage-0"
+    said = {"type": "PodsCompatible", "status": "True", "reason": "EarlierRelease", "message": message}
+    upgrade = {"action": "upgrade", "state": "available", "description": "engine image e:2", "pods": ["shop-storage-0"]}
+    home.report("DBCluster", "shop", conditions=[said | {"lastTransitionTime": SINCE}], pendingMaintenance=[upgrade])
+    page = browser.open(shop).text
+    assert "<dt>Earlier release</dt><dd>storage-0" in page
+    assert "borealis maintenance apply shop" in page
+
+
 def test_the_overview_has_the_cache_of_each_instance(browser, shop, monkeypatch):
     cache = CacheSummary(
         size_bytes=2 << 30, used_bytes=1 << 30, hit_ratio=0.975, spilled_bytes=3 << 30, spill_limit_bytes=8 << 30

@@ -75,3 +75,41 @@ def test_the_operation_is_shown_with_all_that_waits(run, shop):
     assert "Waiting stop (a backtrack runs) Refused of-a-later-release (no)" in said
     assert json.loads(run("status", "shop", "-o", "json").stdout)["operation"] == shop.status["operation"]
     assert "reason: OperationInProgress" in view(run, "shop", "-o", "yaml")
+
+
+def run_earlier_release(shop, *pods):
+    message = f"all pods can communicate with each other; these run an earlier release: {', '.join(pods)}"
+    shop.condition("PodsCompatible", "EarlierRelease", message, status="True")
+
+
+@pytest.mark.parametrize(
+    ("entry", "remedy"),
+    [
+        ({"state": "available"}, "`borealis maintenance apply shop` replaces them"),
+        (
+            {"state": "scheduled", "applyTime": "2026-03-08T03:00:00Z"},
+            "the maintenance window at 2026-03-08T03:00:00Z or `borealis maintenance apply shop` replaces them",
+        ),
+        ({"state": "applying"}, "the operator is replacing them"),
+        (None, "set engine.images of the chart to this release, and run `borealis maintenance apply shop`"),
+    ],
+    ids=["available", "scheduled", "applying", "the chart names the old image"],
+)
+def test_pods_of_an_earlier_release_are_named_with_what_replaces_them(run, shop, entry, remedy):
+    assert "earlier release" not in view(run) + view(run, "-A")
+    pods = [f"shop-storage-{number}" for number in range(5)]
+    run_earlier_release(shop, *pods)
+    upgrade = {"action": "upgrade", "description": "engine image e:2", "pods": pods}
+    shop.status["pendingMaintenance"] = [upgrade | entry] if entry else []
+    names = "storage-0, storage-1, storage-2 and 2 more"
+    assert f"Release 5 pods run an earlier release than the operator ({names}) {remedy}" in view(run)
+    assert "earlier release" in view(run, "-A")
+    shown = json.loads(run("status", "shop", "-o", "json").stdout)
+    assert (shown["health"], shown["earlierRelease"]) == ("ok", {"pods": pods, "remedy": remedy})
+
+
+def test_a_terminating_pod_of_an_earlier_release_needs_no_remedy(run, shop):
+    run_earlier_release(shop, "shop-storage-0")
+    assert "1 pod runs an earlier release" in view(run)
+    shop.objects["pods"][0]["metadata"]["deletionTimestamp"] = "2026-03-01T12:00:00Z"
+    assert "earlier release" not in view(run)

@@ -25,6 +25,7 @@ class ConditionType(StrEnum):
     PAGES_AVAILABLE = "PagesAvailable"
     PARAMETERS_APPLIED = "ParametersApplied"
     PAUSED = "Paused"
+    PODS_COMPATIBLE = "PodsCompatible"
     PODS_RUNNING = "PodsRunning"
     PROXY_READY = "ProxyReady"
     READY = "Ready"

@@ -14,7 +14,7 @@ from borealis_engine.contract.volume import format_lsn, majority
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters, problems
 from borealis_manage.operations.maintenance.restarts import list_pending
-from borealis_manage.operations.status.findings import OUTAGES, list_findings
+from borealis_manage.operations.status.findings import OUTAGES, find_earlier_release, list_findings
 from borealis_manage.operations.status.observation import Observation, observe
 from borealis_manage.operations.status.overview import (
     CustomEndpointSummary,
@@ -97,6 +97,7 @@ def assemble(seen: Observation) -> Overview:
         expiration_time=status.expiration_time,
         maintenance_window=spec.get("preferredMaintenanceWindow") or "",
         pending_maintenance=_list_restarts(seen),
+        earlier_release=find_earlier_release(seen),
         findings=findings,
         notes=seen.notes,
     )

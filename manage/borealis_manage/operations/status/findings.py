@@ -15,6 +15,7 @@ from borealis_manage.operations import clusters, problems
 from borealis_manage.operations.status.observation import SILENT, Observation
 from borealis_manage.operations.status.overview import (
     STOPPED,
+    EarlierRelease,
     Finding,
     Health,
     InstanceSummary,
@@ -199,6 +200,34 @@ def _choose_remedy(seen: Observation, kind: str, reason: str) -> str:
     return f"if that lasts: {_logs(seen, WHOSE_LOG[kind])}" if kind in WHOSE_LOG and reason not in SAYS_ALL else ""
 
 
+def find_earlier_release(seen: Observation) -> EarlierRelease | None:
+    """Return the pods that condition PodsCompatible lists as running an earlier release; None if there are none.
+
+    Terminating pods are left out, because their replacements run the operator's engine image.
+    """
+    condition = seen.status.condition(ConditionType.PODS_COMPATIBLE)
+    if condition.reason != "EarlierRelease":
+        return None
+    terminating = {pod["metadata"]["name"] for pod in seen.pods or () if pod["metadata"].get("deletionTimestamp")}
+    listed = condition.message.rpartition(": ")[2].split(", ")
+    pods = tuple(name for name in listed if name not in terminating)
+    return EarlierRelease(pods=pods, remedy=_describe_replacement(seen)) if pods else None
+
+
+def _describe_replacement(seen: Observation) -> str:
+    """Say what replaces the pods of an earlier release."""
+    command = _command(seen, "maintenance apply")
+    upgrade = next((each for each in seen.status.pending_maintenance or () if each.action == "upgrade"), None)
+    if upgrade is None and seen.local:  # local mode has one name for the engine image of all releases
+        return "`borealis local down` and `borealis local up` replace them"
+    if upgrade is None:  # a new pod would get the same image
+        return f"set engine.images of the chart to this release, and run {command}"
+    if upgrade.state == "applying":
+        return "the operator is replacing them"
+    window = f"the maintenance window at {upgrade.apply_time} or " if upgrade.apply_time else ""
+    return f"{window}{command} replaces them"
+
+
 def _shorten(seen: Observation, name: str) -> str:
     return name.removeprefix(f"{seen.cluster['metadata']['name']}-")
 
@@ -212,10 +241,10 @@ def _logs(seen: Observation, whose: str) -> str:
     return _command(seen, "logs", whose)
 
 
-def _command(seen: Observation, verb: str, arguments: str) -> str:
+def _command(seen: Observation, verb: str, *arguments: str) -> str:
     own = seen.cluster["metadata"]
     namespace = "" if own["namespace"] == "default" else f" -n {own['namespace']}"
-    return f"`borealis {verb} {own['name']} {arguments}{namespace}`"
+    return f"`borealis {' '.join((verb, own['name'], *arguments))}{namespace}`"
 
 
 def _get_nodes(seen: Observation, nodes: Iterable[StorageNodeSummary]) -> str:

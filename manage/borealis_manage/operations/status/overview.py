@@ -126,6 +126,14 @@ class PendingRestart:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class EarlierRelease:
+    """The pods that run an earlier release than the operator. They serve normally, but lack its new features."""
+
+    pods: tuple[str, ...]
+    remedy: str  # the command or the maintenance window that replaces them
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Finding:
     """A problem or an ongoing change that `borealis status` reports, with a suggested remedy."""
 
@@ -180,6 +188,7 @@ class Overview:
     expiration_time: str = ""  # when the operator deletes the cluster
     maintenance_window: str
     pending_maintenance: tuple[PendingRestart, ...]
+    earlier_release: EarlierRelease | None = None  # None if no pod runs one
     findings: tuple[Finding, ...]  # the worst first
     notes: tuple[str, ...]  # what could not be read, and why
 
