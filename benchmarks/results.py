@@ -26,6 +26,7 @@ README: Final = ROOT / "README.md"
 # Parts whose turn is one event, whatever --seconds says
 _OF_EVENTS: Final = (
     "recovery",
+    "recovery-large",
     "undo-size",
     "undo-peer",
     "undo-memory",
@@ -77,7 +78,7 @@ def render_files(results: Results) -> dict[Path, str]:
     scenarios = json.loads(SCENARIOS.read_text())
     blocks = {**tables.render_blocks(results), "scenarios": tables.render_scenarios(scenarios)}
     of_scale = {name: blocks.pop(name) for name in ("growth", "upgrade", "synthetic", "ceilings")}
-    of_recovery = {name: blocks.pop(name) for name in ("recovery", "export", "times", "scenarios")}
+    of_recovery = {name: blocks.pop(name) for name in ("recovery", "large", "export", "times", "scenarios")}
     return {
         RECOVERY_PAGE: fill_blocks(RECOVERY_PAGE.read_text(), of_recovery),
         SCALE_PAGE: fill_blocks(SCALE_PAGE.read_text(), of_scale),

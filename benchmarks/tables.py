@@ -14,10 +14,16 @@ EVENTS: Final = {  # a turn is one short event, so a ratio far outside a large c
     "recovery.reader": "a new reader",
     "recovery.clone": "a clone",
     "recovery.undo": "undoing a `DROP TABLE`",
-    "undo.peer": "undoing a `DELETE` of 10,000 rows in a table of 10 GB",
+}
+LARGE_EVENTS: Final = {
+    "recovery.large.reader": "a new reader",
+    "recovery.large.clone": "a clone",
+    "undo.peer": "undoing a `DELETE` of 10,000 rows",
+    "recovery.large.undo": "undoing a `DROP TABLE` of 10,000 rows",
 }
 COMPARISONS: Final[Mapping[str, tuple[tuple[str, str], Mapping[str, str]]]] = {  # by block: its two sides, and its rows
     "recovery": (("Borealis, s", "peer, s"), EVENTS),
+    "large": (("Borealis, s", "peer, s"), LARGE_EVENTS),
     "export": (("Borealis, s", "peer, s"), {"export.peer": "from a backup of 10 GB to a stock server that answers"}),
     "pinned": (("Borealis", "peer"), {
         "pinned.c1": "TPC-B, 1 client: commits a second",
@@ -103,6 +109,7 @@ COMPARISONS: Final[Mapping[str, tuple[tuple[str, str], Mapping[str, str]]]] = { 
 }  # fmt: skip
 SENTENCES: Final[Mapping[str, Mapping[str, str]]] = {  # by block: figures that have no peer
     "recovery": {"recovery.gb": "The database has {} GB."},
+    "large": {"recovery.large.gb": "The database has {} GB."},
     "export": {
         "export.memory.few.gb": "For {} GB,",
         "export.memory.few.mib": "the peak memory of the command and its server is {} MiB.",
@@ -173,17 +180,19 @@ CEILING_PARTS: Final = {
     "replay": "PostgreSQL's replay, in a reader or the materializer",
 }
 CEILING_UNITS: Final = {"commits": "commits", "wal_mb": "MB of WAL", "pages": "page reads"}
-HEADLINES: Final = (
-    *COMPARISONS["sustained"][1],
-    "contended.local",
-    "mysql.contended",
-    "mysql.pinned.c16",
-    "batch.rate",
-)
+HEADLINES: Final = {  # the rows of the README, each with its part
+    "recovery.large.reader": ("recovery-large", "a new reader, s"),
+    "recovery.large.clone": ("recovery-large", "a clone, s"),
+    "undo.peer": ("undo-peer", "undoing a `DELETE` of 10,000 rows, s"),
+    "recovery.large.undo": ("recovery-large", "undoing a `DROP TABLE`, s"),
+    "export.peer": ("export", "from the backup to a running stock server, s"),
+    "sustained.memory": ("sustained-memory", "sustained updates of data in memory, commits a second"),
+    "sustained.large": ("sustained-large", "sustained TPC-B on 1.6 times the memory, commits a second"),
+    "sustained.huge": ("sustained-huge", "sustained TPC-B on 8 times the memory, commits a second"),
+}
 HEADLINE_FAILOVERS: Final = {  # by the start of the scenario's name
-    "The writer's PostgreSQL killed": "the writer's PostgreSQL is killed",
-    "The writer's Kubernetes node frozen": "the writer's node is lost (frozen)",
-    "The writer's whole zone frozen": "the writer's zone is lost (frozen)",
+    "The writer's PostgreSQL killed": "if the writer's server is killed",
+    "The writer's whole zone frozen": "if its zone is lost",
 }
 _MACHINE: Final = "The machine has {cores} cores and {memory_gib} GiB of memory."
 _POSTGRESQL: Final = re.compile(r", PostgreSQL ([^,]+)")
@@ -199,21 +208,29 @@ def render_blocks(results: Results) -> dict[str, str]:
 
 
 def render_headlines(results: Results, scenarios: Iterable[Mapping[str, Any]]) -> dict[str, str]:
-    """Return the generated blocks of the README, by name."""
-    titles = {**COMPARISONS["pinned"][1], **COMPARISONS["commits"][1], **COMPARISONS["sustained"][1]}
-    rates = (_render_row(results, key, titles[key]) for key in HEADLINES if f"{key}.ratio" in results)
-    events = (_render_row(results, key, title) for key, title in EVENTS.items() if f"{key}.ratio" in results)
-    recovery = render_table(("", "Borealis, s", "peer, s", "ratio"), events)
-    failovers = (
-        (title, f"{each['seconds']:.1f}", str(each["lost"]))
+    """Return the generated blocks of the README, by name.
+
+    The table omits what is inconclusive, and what was measured on another processor than its first row.
+    """
+    measured = {key: row for key, row in HEADLINES.items() if f"{key}.ratio" in results}
+    processors = {key: _parse_note(str(results[f"part.{part}"]))[0] for key, (part, _) in measured.items()}
+    first = next(iter(processors.values()), "")
+    rows = (
+        _render_row(results, key, title)
+        for key, (_, title) in measured.items()
+        if processors[key] == first and _find_doubt(results, key) != INCONCLUSIVE
+    )
+    failovers = [
+        (each, title)
         for each in sorted(filter(_is_timed, scenarios), key=lambda each: each["seconds"])
         for name, title in HEADLINE_FAILOVERS.items()
         if each["name"].startswith(name)
-    )
+    ]
+    pauses = ", and for ".join(f"{each['seconds']:.1f} s {title}" for each, title in failovers)
+    lost = sum(each["lost"] for each, _ in failovers)
     return {
-        "recovery": _add_sentences(results, "recovery", recovery),
-        "failovers": render_table(("failover on Kubernetes", "without a commit, s", "lost commits"), failovers),
-        "rates": render_table(("", "Borealis", "peer", "ratio"), rates),
+        "figures": render_table(("", "Borealis", "peer", "ratio"), rows),
+        "failovers": f"In single runs on kind, commits pause for {pauses}. Lost commits: {lost}.",
     }
 
 
@@ -260,7 +277,7 @@ def _render_bound(results: Results, key: str) -> str:
 
 def _find_doubt(results: Results, key: str) -> str:
     """Return why a ratio is not published; empty if it is."""
-    if key in EVENTS and is_far_outside_control(results, key):
+    if key in EVENTS | LARGE_EVENTS and is_far_outside_control(results, key):
         return ""
     if is_inconclusive(results, key):
         return INCONCLUSIVE

@@ -41,6 +41,12 @@ def compare_rates(key, ours, theirs):
     return compare(key, *sides, lambda side: {"": next(side)}, len(ours), print)
 
 
+def measure_anew(part, key, ours, theirs):
+    """Return the results with another comparison, from the processor of the README's table."""
+    found = results.read()
+    return {**found, **compare_rates(key, ours, theirs), f"part.{part}": found["part.undo-peer"]}
+
+
 def test_the_pages_are_made_from_the_results():
     assert [path for path, text in results.render_files(results.read()).items() if path.read_text() != text] == []
     assert len(results.PAGE.read_text().splitlines()) <= 200
@@ -48,12 +54,18 @@ def test_the_pages_are_made_from_the_results():
 
 def test_the_readme_shows_each_of_its_failovers_on_kubernetes():
     readme = results.README.read_text()
-    assert [title for title in tables.HEADLINE_FAILOVERS.values() if f"| {title} |" not in readme] == []
+    assert [title for title in tables.HEADLINE_FAILOVERS.values() if f" s {title}" not in readme] == []
 
 
 def test_another_figure_makes_other_pages():
-    texts = results.render_files({**results.read(), **compare_rates("batch.rate", [777, 777], [100, 101, 100])})
+    texts = results.render_files(measure_anew("sustained-large", "sustained.large", [777, 777], [100, 101, 100]))
     assert all("| 777 | 100 | **7.73** (7.73 to 7.73) |" in texts[path] for path in (results.PAGE, results.README))
+
+
+def test_the_readme_has_the_figures_of_one_processor():
+    found = measure_anew("sustained-large", "sustained.large", [777, 777], [100, 101, 100])
+    texts = results.render_files({**found, "part.sustained-large": "2027-01-01, another, PostgreSQL 17.10, 2 rounds"})
+    assert ["| 777 |" in texts[path] for path in (results.PAGE, results.README)] == [True, False]
 
 
 def test_a_turn_is_compared_with_the_two_around_it_and_those_with_each_other():
@@ -115,12 +127,10 @@ def test_a_comparison_whose_control_stays_large_is_inconclusive():
     ids=["far faster", "far slower", "near the control", "one round is near", "within a small control"],
 )
 def test_the_ratio_of_an_event_is_published_if_it_lies_far_outside_a_large_control(ours, theirs, shown):
-    texts = results.render_files({**results.read(), **compare_rates("recovery.clone", ours, theirs)})
-    for path in (results.RECOVERY_PAGE, results.README):
-        row = next(line for line in texts[path].splitlines() if line.startswith("| a clone |"))
-        assert shown in row
-    readme = texts[results.README]
-    assert readme.index("| a clone |") < readme.index("| failover on Kubernetes") < readme.index("| batch job")
+    texts = results.render_files(measure_anew("recovery-large", "recovery.large.clone", ours, theirs))
+    assert shown in next(line for line in texts[results.RECOVERY_PAGE].splitlines() if line.startswith("| a clone |"))
+    in_readme = [shown in line for line in texts[results.README].splitlines() if line.startswith("| a clone, s |")]
+    assert in_readme == ([] if shown == tables.INCONCLUSIVE else [True])
 
 
 def test_a_wrong_answer_after_an_event_fails_the_part():

@@ -46,7 +46,7 @@ def _alone(part: str, measure: Callable[[Run], Results], seconds: int) -> Entry:
 
 _PLAN: Final[Sequence[Entry]] = (
     _alone("recovery", recovery.measure, 700),
-    (("undo-size", "undo-peer"), undo.measure, 1500),
+    (("undo-size", "recovery-large", "undo-peer"), undo.measure, 2200),
     _alone("undo-memory", undo.measure_memory, 1200),
     _alone("export", export.measure, 900),
     (("pinned", "steady", "volume-growth", "ceilings"), pinned.measure, 2000),

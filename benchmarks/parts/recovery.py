@@ -1,8 +1,6 @@
 """A failover, a new reader, a clone and the restore of a dropped table, beside stock PostgreSQL with the same data."""
 
-import os
 import time
-from collections.abc import Callable
 from functools import partial
 from typing import Final
 
@@ -11,9 +9,8 @@ from benchmarks.parts.starting import IMAGE_DUE, SMALL_GB, SMALL_SCALE, WIDTH
 from benchmarks.pgbench import Database
 from benchmarks.recovery import events
 from benchmarks.recovery.borealis import BorealisDeployment
-from benchmarks.recovery.events import Deployment
 from benchmarks.recovery.peer import deploying
-from benchmarks.rounds import Results, Turn, compare
+from benchmarks.rounds import Results, compare
 from benchmarks.run import Run
 from benchmarks.settling import await_image
 from benchmarks.starts import WITH_BACKTRACK
@@ -43,7 +40,7 @@ def measure(run: Run) -> Results:
         for key, time_event in EVENTS.items():
             has_time = time.monotonic() - began < REPEAT_UNTIL_S
             repeats = min(run.size.repeats, 1) if has_time else 0
-            take_turn = partial(_take_turn, time_event)
+            take_turn = partial(events.take_turn, time_event)
             found |= compare(key, ours, peer, take_turn, run.size.rounds, run.say, repeats=repeats)
     return found
 
@@ -53,11 +50,3 @@ def _load(run: Run, database: Database) -> None:
     accounts.load(run.bench, database, run.size.recovery_scale, width=WIDTH, fillfactor=90)
     database.ask(*events.CREATE_TABLE)
     run.say("loaded")
-
-
-def _take_turn(time_event: Callable[[Deployment], float], side: Deployment) -> Turn:
-    """Time an event. Neither side inherits the other's dirty pages or background work."""
-    os.sync()
-    seconds = time_event(side)
-    side.await_rest()
-    return {"": seconds}

@@ -1,4 +1,4 @@
-"""`borealis undo` of a DELETE: in a large table and a small one, beside the peer, and the memory of its pod.
+"""Recovery of a large database: the undo of a DELETE, and the events of the part `recovery` that need no replica.
 
 Neither side replicates: Borealis has one storage node, and the peer no standby. That halves the disk space.
 """
@@ -19,9 +19,10 @@ from benchmarks.parts.idle import DEVELOPMENT
 from benchmarks.parts.starting import IMAGE_DUE, SMALL_GB, SMALL_SCALE, WIDTH
 from benchmarks.pgbench import Database
 from benchmarks.processes import BenchmarkFailed
-from benchmarks.recovery import deletions
-from benchmarks.recovery.events import require_answers
-from benchmarks.recovery.peer import deploying
+from benchmarks.recovery import deletions, events
+from benchmarks.recovery.borealis import BorealisDeployment
+from benchmarks.recovery.events import Deployment, require_answers
+from benchmarks.recovery.peer import StockDeployment, deploying
 from benchmarks.rounds import Results, compare
 from benchmarks.run import Run
 from benchmarks.settling import await_image, have_readers
@@ -33,6 +34,11 @@ PEER_COPIES: Final = 3.1  # primary, base backup and recovered server
 DISK_BYTES_OF_A_ROW: Final = 2000  # in the part `undo-memory`
 UNDO_S: Final = 7200.0
 LOOK_S: Final = 0.2
+EVENTS: Final = {
+    "recovery.large.clone": events.time_clone,
+    "recovery.large.undo": events.time_undo,
+    "recovery.large.reader": events.time_reader,
+}
 JOB: Final = ["-m", "borealis_manage.undoing"]
 
 
@@ -42,7 +48,11 @@ def measure(run: Run, course: Course) -> None:
     with run.cluster("large", DEVELOPMENT) as large:
         _prepare(run, large, run.size.undo_scale, WIDTH)
         course.attempt("undo-size", partial(_compare_sizes, run, large))
-        course.attempt("undo-peer", partial(_compare_with_peer, run, large))
+        if course.wants("undo-peer", "recovery-large"):
+            run.require_space(PEER_COPIES * GB_OF_A_BRANCH * run.size.undo_scale)
+            with deploying(run, partial(_load_peer, run), replicas=0) as peer:
+                course.attempt("recovery-large", partial(_compare_events, run, large, peer))
+                course.attempt("undo-peer", partial(_compare_with_peer, run, large, peer))
 
 
 def measure_memory(run: Run) -> Results:
@@ -95,13 +105,23 @@ def _compare_sizes(run: Run, large: Cluster) -> Results:
     return {"undo.size.gb": _measure_table(large.database), **found}
 
 
-def _compare_with_peer(run: Run, large: Cluster) -> Results:
-    run.require_space(PEER_COPIES * GB_OF_A_BRANCH * run.size.undo_scale)
-    with deploying(run, partial(_load_peer, run), replicas=0) as peer:
-        turns = (partial(deletions.time_undo, large), partial(deletions.time_recovery, peer))
-        found = compare(
-            "undo.peer", *turns, lambda take: take(), run.size.rounds, run.say, repeats=min(run.size.repeats, 1)
-        )
+def _compare_events(run: Run, large: Cluster, peer: StockDeployment) -> Results:
+    ours = BorealisDeployment(cluster=large, replicas=0)
+    sides: tuple[Deployment, Deployment] = (ours, peer)
+    for side in sides:
+        side.writer.ask(*events.CREATE_TABLE)
+    found = {"recovery.large.gb": _measure_table(large.database)}
+    for key, time_event in EVENTS.items():
+        take_turn = partial(events.take_turn, time_event)
+        found |= compare(key, *sides, take_turn, run.size.rounds, run.say, repeats=min(run.size.repeats, 1))
+    return found
+
+
+def _compare_with_peer(run: Run, large: Cluster, peer: StockDeployment) -> Results:
+    turns = (partial(deletions.time_undo, large), partial(deletions.time_recovery, peer))
+    found = compare(
+        "undo.peer", *turns, lambda take: take(), run.size.rounds, run.say, repeats=min(run.size.repeats, 1)
+    )
     return {"undo.peer.gb": _measure_table(large.database), **found}
 
 

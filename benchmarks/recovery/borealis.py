@@ -18,6 +18,7 @@ class BorealisDeployment:
     """A cluster with a backtrack window."""
 
     cluster: Cluster
+    replicas: int = REPLICAS
 
     @property
     def writer(self) -> Database:
@@ -25,8 +26,8 @@ class BorealisDeployment:
         return self.cluster.database
 
     def await_rest(self) -> None:
-        """Wait until REPLICAS readers have all pages, and the materializer is idle."""
-        have_readers(self.cluster, REPLICAS)
+        """Wait until the readers have all pages, and the materializer is idle."""
+        have_readers(self.cluster, self.replicas)
         await_pages(self.cluster)
         await_idle(self.cluster)
 
@@ -44,7 +45,7 @@ class BorealisDeployment:
         """Raise `spec.readers` by one during the block."""
         reader, _ = starts.add_reader(self.cluster)
         yield reader
-        have_readers(self.cluster, REPLICAS)
+        have_readers(self.cluster, self.replicas)
 
     @contextmanager
     def cloning(self, moment: Moment) -> Iterator[Database]:

@@ -3,6 +3,7 @@
 Invariant: a time ends only after the right answer. A wrong answer fails the part.
 """
 
+import os
 import time
 from collections.abc import Callable
 from contextlib import AbstractContextManager, suppress
@@ -13,6 +14,7 @@ from borealis_engine.testing.waiting import eventually_sync
 
 from benchmarks.pgbench import Database
 from benchmarks.processes import BenchmarkFailed
+from benchmarks.rounds import Turn
 from benchmarks.starts import LAST_MARK, MARK, Moment, mark_moment
 
 REPLICAS: Final = 2
@@ -29,7 +31,7 @@ _INDEXES: Final = f"SELECT count(*) FROM pg_indexes WHERE tablename = '{TABLE}'"
 
 
 class Deployment(Protocol):
-    """A writer with REPLICAS replicas. An event happens on entering its block, and is cleaned up on leaving it."""
+    """A writer and its replicas. An event happens on entering its block, and is cleaned up on leaving it."""
 
     @property
     def writer(self) -> Database:
@@ -49,6 +51,14 @@ class Deployment(Protocol):
 
     def restoring_table(self, moment: Moment) -> AbstractContextManager[None]:
         """Copy TABLE as of a moment into the writer."""
+
+
+def take_turn(time_event: Callable[[Deployment], float], side: Deployment) -> Turn:
+    """Time an event. Neither side inherits the other's dirty pages or background work."""
+    os.sync()
+    seconds = time_event(side)
+    side.await_rest()
+    return {"": seconds}
 
 
 def time_failover(side: Deployment) -> float:
