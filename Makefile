@@ -185,7 +185,7 @@ installcheck: setup  ## PostgreSQL's own suites against encrypted local clusters
 	$(if $(UPGRADE),tools/prepare postgresql-18)
 	$(INSTALLCHECK_ENV) $(BIN)/python -m installcheck --engine $(ENGINE) $(if $(UPGRADE),--upgrade) $(if $(PLAIN),--plain) $(if $(SMALL_DISKS),--small-cache) $(if $(LONG),--long) $(if $(MINUTES),--minutes $(MINUTES)) $(if $(PARTS),--parts $(PARTS))
 
-docs: setup  ## the generated parts of the manual: reference, index of the decisions, layout of the source
+docs: setup  ## the generated parts of the manual: reference, figures, layout of the source
 	$(BIN)/python -m tools.reference
 	$(BIN)/python -m benchmarks --render
 

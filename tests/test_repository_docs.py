@@ -14,13 +14,12 @@ from tests.repository import ROOT, texts
 from tools.doc_commands import KIND_PAGES, LOCAL_PAGES, blocks
 
 TOOL = ROOT / "tools" / "doc_commands.py"
-DECISIONS = "docs/design/decisions"  # they have no commands for users
 FOR_USERS = ("README.md", "docs/start/", "docs/guides/", "docs/troubleshooting/", "docs/runbooks/")
 
 
 def pages() -> list[str]:
     """Return the pages whose commands are checked."""
-    return [str(page) for page in texts(".md") if not page.is_relative_to(DECISIONS)]
+    return [str(page) for page in texts(".md")]
 
 
 def run(*words: str) -> subprocess.CompletedProcess[str]:
@@ -93,7 +92,7 @@ def test_a_command_or_flag_that_does_not_exist_is_seen() -> None:
     assert find_unknown("backup lst shop") == ["lst"]
 
 
-# A path into the manual, but not a part of a URL. A decision may be named by its number alone.
+# A path into the manual, but not a part of a URL.
 PATH = re.compile(r"(?<![\w./-])docs/[\w./-]*\w")
 
 
@@ -101,16 +100,23 @@ def test_every_page_that_a_file_names_exists() -> None:
     files = {file: text for file, text in texts().items() if file.name != "redirects.yaml"}  # test_site.py checks it
     named = {(str(file), path) for file, text in files.items() for path in PATH.findall(text)}
     assert len(named) > 50
-    decisions = {f"{DECISIONS}/{page.name[:3]}" for page in (ROOT / DECISIONS).iterdir()}
-    assert [(file, path) for file, path in sorted(named) if path not in decisions and not (ROOT / path).exists()] == []
+    assert [(file, path) for file, path in sorted(named) if not (ROOT / path).exists()] == []
 
 
-def test_every_decision_that_a_file_cites_exists() -> None:
-    citation = re.compile(r"[Dd]ecisions?\s+(\d{3})\b")
-    cited = {(str(file), number) for file, text in texts().items() for number in citation.findall(text)}
-    assert len(cited) > 20
-    numbers = {page.name[:3] for page in (ROOT / DECISIONS).iterdir()}
-    assert [(file, number) for file, number in sorted(cited) if number not in numbers] == []
+def list_anchors(page: str) -> set[str]:
+    headings = re.findall(r"(?m)^#+ (.*)", (ROOT / page).read_text(encoding="utf-8"))
+    return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
+def test_every_section_of_the_design_that_a_file_cites_exists() -> None:
+    citation = re.compile(r"(docs/(?:design|develop)/[\w/-]+\.md)#([\w-]+)")
+    cited = {(str(file), *found) for file, text in texts().items() for found in citation.findall(text)}
+    assert len(cited) > 100
+    assert [(file, page, anchor) for file, page, anchor in sorted(cited) if anchor not in list_anchors(page)] == []
+
+
+def test_the_manual_is_short() -> None:
+    assert len(pages()) <= 120
 
 
 LINK = re.compile(r"\[([^]]*)\]\((?!https?:|#)([^)#\s]+)[^)]*\)")

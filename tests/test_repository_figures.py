@@ -11,7 +11,7 @@ import pytest
 from tests.repository import ROOT, texts
 
 MEASURED = (Path("docs/reference/performance.md"), Path("docs/reference/recovery-times.md"))
-HISTORY = ("CHANGELOG.md", "docs/design/decisions/")
+HISTORY = "CHANGELOG.md"
 NUMBER = r"\d+(?:\.\d+)?"
 FIGURE = re.compile(
     rf"(?<![\w.])({NUMBER}(?:(?: to |, | and | or ){NUMBER})*) ?(?:[mµ]?s|seconds|MB/s|tps|times|×|x)(?![\w/])"

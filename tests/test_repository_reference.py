@@ -7,7 +7,7 @@ import pytest
 from borealis_engine.volume.core.messages import Message
 
 from tools.markdown_blocks import fill_blocks, render_table
-from tools.reference import ROOT, chart, conditions, decisions, metrics
+from tools.reference import ROOT, chart, conditions, metrics
 from tools.reference.api import read_definitions
 from tools.reference.layout import list_distributed
 from tools.reference.pages import PAGES, render_page
@@ -89,26 +89,6 @@ def test_every_metric_has_a_meaning_and_a_normal_value():
 def test_names_of_metrics_say_their_unit():
     endings = {"counter": "_total", "histogram": "_seconds", "gauge": ""}
     assert [name for name, metric in read_metrics().items() if not name.endswith(endings[metric.type])] == []
-
-
-def test_decisions_are_listed_under_their_subjects(tmp_path):
-    (tmp_path / "001-a.md").write_text("# 001: First\n")
-    (tmp_path / "002-b.md").write_text("# 002: Second\n")
-    index = decisions.render_sections(tmp_path, {"Storage": "002", "Backup": "001"})
-    assert index == "## Storage\n\n- 002: [Second](002-b.md)\n\n## Backup\n\n- 001: [First](001-a.md)"
-
-
-@pytest.mark.parametrize(
-    ("subjects", "error"),
-    [
-        ({"Storage": "002"}, "has no subject: add 001 to one line of tools/reference/decisions.yaml"),
-        ({"Storage": "001", "Backup": "001"}, "has several subjects"),
-    ],
-)
-def test_a_decision_needs_exactly_one_subject(tmp_path, subjects, error):
-    (tmp_path / "001-a.md").write_text("# 001: First\n")
-    with pytest.raises(ValueError, match=error):
-        decisions.render_sections(tmp_path, subjects)
 
 
 def test_the_design_has_every_request_of_the_log_protocol():

@@ -1,4 +1,7 @@
-"""Finds the remedies that runbooks and messages give. `catalogue.yaml` says how each one is tested (decision 150)."""
+"""Finds the remedies that runbooks and messages give. `catalogue.yaml` says how each one is tested.
+
+See docs/develop/tests.md#remedies-and-alerts.
+"""
 
 from pathlib import Path
 from typing import Any

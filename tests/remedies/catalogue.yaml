@@ -1,4 +1,4 @@
-# How each remedy is tested (decision 150). tests/test_repository_remedies.py compares this file with the runbooks and
+# How each remedy is tested (docs/develop/tests.md#remedies-and-alerts). tests/test_repository_remedies.py compares this file with the runbooks and
 # the source, and local/tests/cluster/test_runbooks.py runs the commands and requests.
 
 # What a user can be told to do. Each action has one of:

@@ -10,7 +10,6 @@ from tools.reference import (
     chart,
     commands,
     conditions,
-    decisions,
     deletions,
     formats,
     layout,
@@ -30,7 +29,6 @@ PAGES: Final[Mapping[str, Mapping[str, Callable[[], str]]]] = {
     "docs/reference/metrics.md": {"metrics": metrics.render_metrics},
     "docs/reference/operations.md": {"pairs": operations.render_pairs},
     "docs/reference/parameters.md": {"owned": parameters.render_owned, "defaults": parameters.render_defaults},
-    "docs/design/decisions/README.md": {"index": decisions.render_index},
     "docs/develop/add-an-sql-engine.md": {"engine": protocols.render_engine, "dialect": protocols.render_dialect},
     "docs/develop/layout.md": {"contracts": layout.render_contracts, "packages": layout.render_packages},
 }

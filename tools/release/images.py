@@ -1,4 +1,7 @@
-"""The container images of a release. MySQL's is not among them, because of its license (decision 088)."""
+"""The container images of a release. MySQL's is not among them, because of its license.
+
+See docs/design/mysql.md#licence.
+"""
 
 import gzip
 import os

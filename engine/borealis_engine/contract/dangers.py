@@ -1,6 +1,8 @@
-"""Database health warnings, such as approaching wraparound or blocked sessions (decision 145).
+"""Database health warnings, such as approaching wraparound or blocked sessions.
 
 Instances report them, and the operator shows them as conditions.
+
+See docs/design/monitoring.md#dangers.
 """
 
 from collections.abc import Mapping

@@ -1,6 +1,8 @@
-"""The databases and roles that users declare by objects of the kinds Database and DatabaseRole (decision 121).
+"""The databases and roles that users declare by objects of the kinds Database and DatabaseRole.
 
 The operator computes a digest of each declaration. The writer reports, per digest, whether the server matches it.
+
+See docs/design/operator.md#declared-roles.
 """
 
 from collections.abc import Mapping

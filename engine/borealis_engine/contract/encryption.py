@@ -1,6 +1,6 @@
 """Encryption at rest: KMS key identifiers, the wrapped key ring, and the key status that agents report.
 
-Nothing here is secret. Decision 082 describes how a volume gets its key ring.
+Nothing here is secret. docs/design/security.md#the-key-ring describes how a volume gets its key ring.
 """
 
 import json

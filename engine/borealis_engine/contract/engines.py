@@ -58,7 +58,7 @@ POSTGRESQL: Final = EngineProfile(
     own_parameters=OWN,
     fixed_parameters=FIXED,
     worthwhile_log=64 << 20,
-    fetch_s=0.0003,  # its log names the pages, so an instance fetches many together (decision 051)
+    fetch_s=0.0003,  # its log names the pages, so an instance fetches many together
 )
 MYSQL: Final = EngineProfile(
     name="mysql",

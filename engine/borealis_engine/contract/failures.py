@@ -1,6 +1,7 @@
 """Reports of failed promotions and lost writers, and the backoff before the next promotion.
 
-The operator uses the same schedule as readers that elect a writer on their own. See decision 119.
+The operator uses the same schedule as readers that elect a writer on their own. See
+docs/design/commit-and-failover.md#when-promotions-keep-failing.
 """
 
 from dataclasses import dataclass

@@ -3,7 +3,7 @@
 A program that parses JSON ignores the fields of an object that it does not know, and keeps them if it writes that
 object again. A program that writes JSON lists in the object's field `required` the new fields that must not be ignored.
 A program that does not know one of those fields refuses the object. No release removes a field or changes its meaning.
-Decision 057 has the reasons.
+docs/design/upgrades.md#unknown-fields has the reasons.
 """
 
 import json

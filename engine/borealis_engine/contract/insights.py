@@ -1,6 +1,8 @@
-"""The performance history: each instance's load and metrics, in 15-minute chunks (decision 147).
+"""The performance history: each instance's load and metrics, in 15-minute chunks.
 
 Invariant: a chunk contains no statement literals, and the probe port serves it only to clients with the pod's token.
+
+See docs/design/monitoring.md#performance-history.
 """
 
 import zlib

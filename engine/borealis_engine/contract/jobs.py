@@ -1,7 +1,9 @@
-"""Jobs: pods that run one task inside Kubernetes on behalf of the CLI or the console (decision 157).
+"""Jobs: pods that run one task inside Kubernetes on behalf of the CLI or the console.
 
 A job reads its request from the environment, and writes one `JobMessage` in each line of its log.
 Invariant: a message has no readable row and no password, because more users may read logs than Secrets.
+
+See docs/design/undo.md#jobs.
 """
 
 import json

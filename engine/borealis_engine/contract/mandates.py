@@ -1,9 +1,11 @@
-"""Decides when the mandate, the authorization to write, moves between regions (decision 100).
+"""Decides when the mandate, the authorization to write, moves between regions.
 
 The functions are pure, and each operator calls them for its own cluster.
 
 Invariant: except in a failover, a region receives the mandate only from the current primary, and only once it has the
 primary's whole log, whose end an election has fixed. Each request is applied once, so an old manifest changes nothing.
+
+See docs/design/regions.md#regions.
 """
 
 from dataclasses import dataclass, replace

@@ -1,4 +1,7 @@
-"""The settings, requests and status exchanged between the operator and the proxy pods (decision 093)."""
+"""The settings, requests and status exchanged between the operator and the proxy pods.
+
+See docs/design/postgresql.md#the-proxy.
+"""
 
 import hashlib
 from collections.abc import Mapping

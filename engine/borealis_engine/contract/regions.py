@@ -1,7 +1,9 @@
-"""A global database: clusters in several regions that share one log, which only the primary writes (decision 100).
+"""A global database: clusters in several regions that share one log, which only the primary writes.
 
 `GlobalConfig` is part of each volume's configuration. A gateway sends a `RegionReport` to the other gateways, and a
 `GatewayStatus` to its operator.
+
+See docs/design/regions.md#regions.
 """
 
 import re

@@ -1,4 +1,7 @@
-"""The requests and statuses exchanged between the operator and serverless instances (decision 117)."""
+"""The requests and statuses exchanged between the operator and serverless instances.
+
+See docs/design/instances.md#pause-and-resume.
+"""
 
 from dataclasses import dataclass
 from enum import StrEnum

@@ -1,4 +1,7 @@
-"""The operator's requests to the old writer in a switchover (decision 151)."""
+"""The operator's requests to the old writer in a switchover.
+
+See docs/design/commit-and-failover.md#client-handover.
+"""
 
 from dataclasses import dataclass
 from ipaddress import ip_address

@@ -1,7 +1,9 @@
-"""The dialogue between an undo and its tracer, which reads the log and runs a private server (decision 166).
+"""The dialogue between an undo and its tracer, which reads the log and runs a private server.
 
 Both run in one pod, from one image. The undo writes one `TraceCommand` in each line of the tracer's standard input. The
 tracer answers on its standard output with frames, of which the last one is DONE or FAILURE.
+
+See docs/design/undo.md#row-undo.
 """
 
 import re

@@ -1,4 +1,7 @@
-"""A search of the log for transactions that destroyed data, and its result (decision 153)."""
+"""A search of the log for transactions that destroyed data, and its result.
+
+See docs/design/undo.md#log-search.
+"""
 
 import re
 from dataclasses import dataclass

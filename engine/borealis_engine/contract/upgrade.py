@@ -1,4 +1,7 @@
-"""The messages between the operator, the writer and the upgrader during a major upgrade (decision 114)."""
+"""The messages between the operator, the writer and the upgrader during a major upgrade.
+
+See docs/design/upgrades.md#major-upgrades.
+"""
 
 from dataclasses import dataclass, field
 from enum import StrEnum

@@ -1,7 +1,8 @@
 """The capabilities that pods report: log protocol versions and a feature level.
 
 A release must run beside pods of the previous release. It therefore supports that release's newest log protocol
-version, and the operator uses a feature only once every affected pod reports the required level. See decision 056.
+version, and the operator uses a feature only once every affected pod reports the required level. See
+docs/design/upgrades.md#protocol-versions.
 """
 
 from collections.abc import Sequence

@@ -6,10 +6,11 @@ configuration with the higher (generation, revision).
 
 One member is replaced at a time, in two generations. Generation g+1 is the joint configuration: the old six members and
 the one that is `joining`. Generation g+2 has the new member in the old one's place, once the new one has reported at
-generation g+1 that it is `current`. If the replacement is given up, g+2 has the old six again. Decision 011
-explains why two generations never make conflicting decisions.
+generation g+1 that it is `current`. If the replacement is given up, g+2 has the old six again.
+docs/design/storage-nodes.md#replacing-a-member explains why two generations never make conflicting decisions.
 
-A development volume has one member. It grows to six in the same way, by members that replace nobody (decision 116).
+A development volume has one member. It grows to six in the same way, by members that replace nobody
+(docs/design/storage-nodes.md#development-volumes).
 
 The storage nodes' weights (their relative shares of the blobs), and the fields of `VolumeConfig` from `page_nodes` on,
 say how the volume keeps its pages. A change of them raises the revision, because no election depends on them.

@@ -1,4 +1,4 @@
-"""Slows down the periodic tasks of an idle agent until an event occurs (decision 143).
+"""Slows down the periodic tasks of an idle agent until an event occurs.
 
 The process is "resting" while nothing happens that could give those tasks work. Code that observes an event calls
 `stir`. One task, `rest_when_idle`, polls for changes that raise no event. The state is global to the process, and
@@ -6,6 +6,8 @@ belongs to its main event loop.
 
 Invariants: a process rests only while that task runs. A resting task still runs every REST_S, so its results stay
 fresh, and a missed event only causes a delay.
+
+See docs/design/overview.md#idle-pods.
 """
 
 import asyncio

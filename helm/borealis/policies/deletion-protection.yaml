@@ -1,7 +1,7 @@
 # The API server refuses to delete a DBCluster whose spec.deletionProtection is true, alone or in a collection, also while
 # the operator is down. A deletion of the namespace still deletes everything else in it: protect namespaces by RBAC.
 # It also refuses a deletion in the foreground while clones, Snapshots or the backup need the volume: the garbage collector
-# would delete pods and disks at once, whatever finalizers the DBCluster has (docs/design/decisions/070).
+# would delete pods and disks at once, whatever finalizers the DBCluster has (docs/design/backup.md#deletion).
 # It refuses to orphan the dependents until the operator has recorded what a later DBCluster needs to adopt them.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy

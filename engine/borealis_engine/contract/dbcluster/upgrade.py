@@ -1,4 +1,7 @@
-"""The parts of a DBCluster's status that describe a major upgrade (decision 114)."""
+"""The parts of a DBCluster's status that describe a major upgrade.
+
+See docs/design/upgrades.md#major-upgrades.
+"""
 
 from dataclasses import dataclass, field, fields
 from enum import StrEnum

@@ -16,7 +16,7 @@ from borealis_engine.service.host.errors import CommandFailed
 FILE: Final = "borealis.options"  # JSON: the values by name
 GENERATES_KEYS: Final = "sql_generate_invisible_primary_key"
 NEW_DEFAULTS: Final[Mapping[str, str]] = {  # parameters override them
-    GENERATES_KEYS: "OFF",  # releases 0.3.0 and 0.4.0 stored ON (decision 165)
+    GENERATES_KEYS: "OFF",  # releases 0.3.0 and 0.4.0 stored ON (docs/design/mysql.md#tables-without-keys)
     "binlog_row_event_max_size": "2M",  # a replica scans a table without a key once for each event
 }
 _SWITCH: Final = {"1": "ON", "TRUE": "ON", "0": "OFF", "FALSE": "OFF"}

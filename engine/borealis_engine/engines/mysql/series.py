@@ -1,6 +1,8 @@
-"""The differences between MySQL's release series (decision 162).
+"""The differences between MySQL's release series.
 
 To add one, see docs/develop/add-a-major-version.md.
+
+See docs/design/upgrades.md#default-versions.
 """
 
 from collections.abc import Mapping

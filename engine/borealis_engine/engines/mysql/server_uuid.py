@@ -1,9 +1,11 @@
-"""Derives a stable `server_uuid` for each instance, so that restarts do not grow the GTID set (decision 133).
+"""Derives a stable `server_uuid` for each instance, so that restarts do not grow the GTID set.
 
 Invariant: no GTID identifies two different transactions that clients may have seen. Reusing a UUID is safe because a
 new writer has applied the whole log, so its numbering continues after all its earlier GTIDs. A restore or a backtrack
 discards committed transactions, but it also changes the volume's identity or the log branch, from which the UUID is
 derived.
+
+See docs/design/mysql.md#server-uuids.
 """
 
 import re

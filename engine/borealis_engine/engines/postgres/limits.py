@@ -1,8 +1,10 @@
-"""Chooses a server's limits, such as max_connections, and detects when replay needs higher ones (decision 060).
+"""Chooses a server's limits, such as max_connections, and detects when replay needs higher ones.
 
 A hot standby needs at least the writer's values of five limits. Replay writes them into pg_control before it checks
 them, so that file shows what the next server needs. Before PostgreSQL 18, max_replication_slots must also cover all
 replication origins, and only an error message reveals a shortage.
+
+See docs/design/postgresql.md#limits-for-replay.
 """
 
 import re

@@ -1,4 +1,4 @@
-"""PostgreSQL's `RebaseGuard`: determines when local pages may be replaced by a page image's (decision 129).
+"""PostgreSQL's `RebaseGuard`: determines when local pages may be replaced by a page image's.
 
 A page on the writer can differ from the same page produced by WAL replay: in command IDs, speculative insertion tokens
 and VACUUM's cycle IDs, and because an index build logs its pages only at its end. These differences matter only while
@@ -6,6 +6,8 @@ the transaction that made them is running, so the replacement waits for running 
 
 Prepared transactions are not waited for: they survive a crash, so they cannot depend on anything that is missing from
 the WAL. On a standby, all pages were produced by replay in the first place.
+
+See docs/design/cache.md#re-basing.
 """
 
 from typing import Final

@@ -50,7 +50,8 @@ LIMITS: Final[Mapping[str, str]] = {  # defaults of the settings that replay dep
 ORIGINS: Final = "max_active_replication_origins"
 MOST_ORIGINS: Final = 65535
 # Replay takes the writer's exclusive locks. The lock table grows with the processes for autovacuum, whose number users
-# may raise. A server without clients gets this many: pg_control records the other relevant limits (decision 060).
+# may raise. A server without clients gets this many: pg_control records the other relevant limits.
+# See docs/design/postgresql.md#limits-for-replay.
 REPLAY_WORKERS: Final = 256
 _LOG: Final[Mapping[str, str]] = {  # `serverlog` relies on these
     "log_destination": "stderr",

@@ -5,7 +5,8 @@ clients after the lease has expired. For both it reads PostgreSQL's private memo
 
 Invariant: an instance becomes the writer only after each of those reads has returned what PostgreSQL reports by SQL. A
 standby has no waiting commits, so this verification is part of each promotion. Until it has passed, the library holds
-back every cancelled commit of a user, by a rule that needs no offset. Decision 074 has the reasons.
+back every cancelled commit of a user, by a rule that needs no offset.
+docs/design/commit-and-failover.md#layout-verification has the reasons.
 """
 
 import asyncio

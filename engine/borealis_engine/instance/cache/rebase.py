@@ -2,7 +2,7 @@
 
 First the set of files is recorded (`WriteCut`), and from then on every write to their pages is tracked. All other pages
 may come from an image that was made later: the caller guarantees that its pages are equivalent to the local ones
-(decision 126).
+(docs/design/cache.md#re-basing).
 
 Invariant: the image is switched only after every page that the new one cannot supply is on the disk or spilled.
 """

@@ -1,4 +1,4 @@
-"""Stores the changed pages that an instance has spilled from its disk, in blobs on the storage nodes (decision 126).
+"""Stores the changed pages that an instance has spilled from its disk, in blobs on the storage nodes.
 
 Like the blobs of a page image (`proto.pages`), these blobs contain layers, each with some pages of one extent. Only
 this process has their index. Each chunk of a layer is encrypted with a key that lasts as long as the data directory. A
@@ -7,6 +7,8 @@ chunk's nonce consists of its layer number and chunk number, so no chunk can be 
 Invariants:
 - At most one layer has the current ("live") copy of a page. Changing layers requires `TrackedFiles.lock`.
 - A blob is released once none of its pages is live and no read of it is under way.
+
+See docs/design/cache.md#spilling.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Encrypts and decrypts the contents of blobs, with AES-256-GCM (decision 080).
+"""Encrypts and decrypts the contents of blobs, with AES-256-GCM.
 
 Each attempt to create a page image derives its own key from the volume's data key and a random salt. The manifest names
 the key of each blob, so an image may have blobs of many attempts and of several data keys. The unit of encryption is a
@@ -10,6 +10,8 @@ Invariants:
 - A unit is authenticated with its position in the image as associated data, and an attempt writes each position once.
   The manifest's tag covers the key of each blob, directly or through the SHA-256 of a shard. So nothing can be moved,
   or replaced by an older version, unnoticed.
+
+See docs/design/security.md#page-encryption.
 """
 
 import hashlib

@@ -66,7 +66,7 @@ class FileRules(Protocol):
         """
 
     def may_rebase(self, path: str) -> bool:
-        """Return whether a running server may switch to a newer page image for this file's pages (decision 126)."""
+        """Return whether a running server may switch to a newer page image for this file's pages."""
 
     def find_damaged(self, path: str, offset: int, pages: bytes) -> int | None:
         """Return the offset in the file of the first page with a wrong checksum, or None if there is none.

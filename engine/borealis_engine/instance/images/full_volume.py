@@ -1,4 +1,7 @@
-"""Decides how often to trigger page images that free space on a full volume (decision 135). It does no I/O."""
+"""Decides how often to trigger page images that free space on a full volume. It does no I/O.
+
+See docs/design/storage-nodes.md#full-volumes.
+"""
 
 from typing import Final
 

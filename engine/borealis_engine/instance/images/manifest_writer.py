@@ -1,10 +1,12 @@
-"""Makes the manifests of successive images from the blobs that each one adds and removes (decision 136).
+"""Makes the manifests of successive images from the blobs that each one adds and removes.
 
 A manifest must list all blobs of its image. New blob names are listed in the manifest itself (inline). Once there are
 many, they move into a shard, an immutable list that later manifests share. When a blob is removed, the manifest only
 marks its shard entry as dead. The shard is rewritten once enough of its entries are dead.
 
 Invariant: each blob of the image is either inline or live in exactly one shard, also after an error.
+
+See docs/design/images.md#shards.
 """
 
 import hashlib

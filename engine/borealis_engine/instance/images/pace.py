@@ -29,7 +29,7 @@ DEMAND_S: Final = 3.5  # the fixed cost of waiting for an on-demand image: its p
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ImageDebt:
-    """The log and the changed pages that have accumulated since the last page image (decision 141)."""
+    """The log and the changed pages that have accumulated since the last page image."""
 
     logged: int  # bytes
     changed: int  # bytes of pages, at most

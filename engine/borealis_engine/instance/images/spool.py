@@ -1,9 +1,11 @@
-"""The blobs of an image between their completion and the image's publication (decision 128).
+"""The blobs of an image between their completion and the image's publication.
 
 They wait on the local disk while that has space, so that a capture does not wait for the network. Otherwise they are
 streamed: uploaded during the capture, oldest first, and deleted here.
 
 Invariant: a blob's file is deleted only after the storage nodes have stored it, or once no image needs it.
+
+See docs/design/images.md#streaming.
 """
 
 import shutil

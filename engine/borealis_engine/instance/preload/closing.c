@@ -1,4 +1,4 @@
-/* Determines which sessions the agent wants closed before a switchover (decision 151).
+/* Determines which sessions the agent wants closed before a switchover (docs/design/commit-and-failover.md#client-handover).
 
    A young session is spared: its client may have connected for one transaction, which it has not begun yet. */
 #include "closing.h"

@@ -1,4 +1,5 @@
-/* Lets a server receive its client connections from the agent, which listens on the port itself (decision 117).
+/* Lets a server receive its client connections from the agent, which listens on the port itself.
+   See docs/design/instances.md#pause-and-resume.
 
    The server's listening socket is replaced by a unix datagram socket. Each datagram carries the descriptor of one
    connection, so the server sees the client's own address, and no byte passes through the agent. Without the two

@@ -1,4 +1,7 @@
-"""The engine interface for finding in the log which rows given transactions have changed (decision 166)."""
+"""The engine interface for finding in the log which rows given transactions have changed.
+
+See docs/design/undo.md#row-undo.
+"""
 
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple, Protocol, TypeAlias

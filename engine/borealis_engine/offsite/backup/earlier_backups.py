@@ -1,4 +1,4 @@
-"""Maintains the backups that a cluster made before its volume was recreated from another region (decision 104).
+"""Maintains the backups that a cluster made before its volume was recreated from another region.
 
 It updates their key rings, protects their Snapshots, and expires old data. All state is in the object store and in the
 volume's configuration, so a new process continues the work of an earlier one.
@@ -6,6 +6,8 @@ volume's configuration, so a new process continues the work of an earlier one.
 Invariants: only folders with this cluster's uid are changed. Nothing in an earlier backup expires while its Snapshots
 are unknown, or before the current backup can be restored. A cluster that runs on restored copies of another cluster's
 disks leaves that cluster's folders alone, because that cluster may still exist.
+
+See docs/design/backup.md#earlier-histories.
 """
 
 import asyncio

@@ -1,8 +1,10 @@
-"""Fixes the end of the log of a cluster that is being deleted or stopped (decision 058).
+"""Fixes the end of the log of a cluster that is being deleted or stopped.
 
 It does so by winning an election for an epoch that writes nothing. A writer that stops right after a commit may not
 have announced its last durable LSN, so no storage node may serve that commit. The election recovers it, as in a
 failover. The leadership is then kept, so that an instance that outlives its pod's deletion cannot be elected.
+
+See docs/design/backup.md#the-final-backup.
 """
 
 import asyncio

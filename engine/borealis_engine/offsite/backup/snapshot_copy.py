@@ -1,7 +1,7 @@
 """Copies a Snapshot's page image from the volume into a standalone backup, with the few bytes of log that it needs.
 
 This is needed when the volume was recreated from another region before the Snapshot's log had been backed up. The
-regular backup then cannot restore the Snapshot (decision 104).
+regular backup then cannot restore the Snapshot (docs/design/backup.md#earlier-histories).
 """
 
 import asyncio

@@ -1,8 +1,10 @@
-"""Verifies a backup on a schedule, by restoring it into a scratch server and checking its tables (decision 049).
+"""Verifies a backup on a schedule, by restoring it into a scratch server and checking its tables.
 
 The verification restores the last commit with the code of a real restore, and reads only the object store. The result
 is kept in the store, so a new process neither forgets a failure nor repeats the work. The start time is stored too, so
 a verification that crashes its pod does not cause a crash loop.
+
+See docs/design/backup.md#verification.
 """
 
 import asyncio

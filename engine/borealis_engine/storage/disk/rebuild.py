@@ -1,10 +1,12 @@
-"""Empties the disk of a member whose volume is rebuilt from the log of another region (decision 100).
+"""Empties the disk of a member whose volume is rebuilt from the log of another region.
 
 The disk's identity, its blobs, and the page images that clones still read are kept.
 
 Invariant: the rebuild is recorded in the stored configuration only after the old log and its page images have been
 deleted. After a crash in between, the next startup therefore repeats the deletion. A damaged identity or configuration
 file never causes the old log to be kept, or the new log to be deleted.
+
+See docs/design/regions.md#regions.
 """
 
 from contextlib import closing

@@ -1,7 +1,8 @@
 """Verifies a storage node's files in small steps, and repairs them in place.
 
 Damaged bytes are simply overwritten. If a crash interrupts that, they are merely still damaged, and the next attempt
-repairs them. So even the journal file that is being appended to can be repaired without a copy (decision 013).
+repairs them. So even the journal file that is being appended to can be repaired without a copy
+(docs/design/storage-nodes.md#journal-repair).
 
 Invariant: intact frames are never changed, and written bytes are read back from the device before they count as
 repaired.

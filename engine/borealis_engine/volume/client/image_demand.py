@@ -1,7 +1,9 @@
-"""Requests a fresh page image for a starting instance that would otherwise replay much log (decision 141).
+"""Requests a fresh page image for a starting instance that would otherwise replay much log.
 
 Invariant: the instance can always start without the new image. It waits for a bounded time, and only while the
 materializer keeps reporting that an image would be faster than replay.
+
+See docs/design/images.md#images-on-demand.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Uploads a new page image to the storage nodes, and commits it (decision 036).
+"""Uploads a new page image to the storage nodes, and commits it.
 
 Each blob goes to its assigned nodes. The manifest and any new shards go to every storage node. Once nothing is missing,
 the members record that the image is complete. Every step is idempotent, and the publishing process has no state other
@@ -6,6 +6,8 @@ than the blobs' files. So it may crash at any moment, and two concurrent publish
 
 Invariant: an image is marked complete only once all three zones have all its blobs, or two zones if the uploads to the
 third make no progress.
+
+See docs/design/images.md#retention.
 """
 
 import asyncio

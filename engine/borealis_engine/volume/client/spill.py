@@ -1,8 +1,10 @@
-"""Stores the pages that do not fit on an instance's disk as private blobs on the storage nodes (decision 127).
+"""Stores the pages that do not fit on an instance's disk as private blobs on the storage nodes.
 
 Each blob has two copies, in the instance's zone if possible. The nodes keep an instance's blobs for as long as it
 renews its lease on them. Background tasks, which start with the first `put`, renew that lease and replace lost copies.
 Invariant: a read returns exactly the bytes that were stored, or fails.
+
+See docs/design/cache.md#private-blobs.
 """
 
 import asyncio

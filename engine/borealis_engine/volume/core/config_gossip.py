@@ -2,8 +2,9 @@
 
 This works without the Kubernetes API. A node refuses a message that was sent under a different configuration
 generation, and attaches its whole configuration to the refusal. The outdated side adopts a well-formed newer
-configuration if that is a valid direct successor of its own, or if two peers have reported it (decision 018). A member
-that the configuration no longer names is retired: it refuses all requests.
+configuration if that is a valid direct successor of its own, or if two peers have reported it
+(docs/design/storage-nodes.md#configuration-checks). A member that the configuration no longer names is retired: it
+refuses all requests.
 """
 
 from typing import Final, TypeAlias

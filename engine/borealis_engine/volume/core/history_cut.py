@@ -1,7 +1,9 @@
-"""Prunes epochs whose log was dropped, so that the epoch history does not grow without bound (decision 132).
+"""Prunes epochs whose log was dropped, so that the epoch history does not grow without bound.
 
 Invariant: an epoch stays while any of its log is kept, and so does the epoch before that log. The first entry always
 stays, because it identifies the volume.
+
+See docs/design/log-protocol.md#history-trimming.
 """
 
 from bisect import bisect_left, bisect_right

@@ -1,8 +1,10 @@
-"""Compares the logs of two regions, and decides which log a secondary may copy from its source (decision 100).
+"""Compares the logs of two regions, and decides which log a secondary may copy from its source.
 
 The leader of a secondary's volume is called the relay. Each of its epochs repeats the timeline and the random salt of
 the source's epoch that it copies. That pair identifies, across all regions, the writer that originally produced the
 bytes. So one log is a prefix of another if both attribute its last byte to the same writer's epoch.
+
+See docs/design/regions.md#regions.
 """
 
 from bisect import bisect_left, bisect_right

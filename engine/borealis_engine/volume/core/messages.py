@@ -33,7 +33,7 @@ class Reason(IntEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BacktrackMark:
-    """Marks an epoch that takes the database back to an earlier point (decision 044)."""
+    """Marks an epoch that takes the database back to an earlier point (docs/design/backup.md#backtracks)."""
 
     name: str  # of the request
     at: float  # seconds since 1970; commits of earlier epochs are older
@@ -53,7 +53,7 @@ class EpochStart:
     their salts.
 
     With `gap_from`, the epoch ends there, and the epochs from there to the next entry were pruned from the history
-    (decision 132).
+    (docs/design/log-protocol.md#history-trimming).
     """
 
     epoch: Epoch

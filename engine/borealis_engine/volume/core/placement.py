@@ -55,8 +55,9 @@ def rank(blob: str, config: VolumeConfig) -> dict[str, tuple[Member, ...]]:
 def largest_blob(config: VolumeConfig) -> int:
     """Return the maximum size of a new blob: 1/2048 of the smallest PVC, clamped to between 4 and 256 MiB.
 
-    Blobs must be small relative to a disk, because a few large blobs would be distributed unevenly (decision 037). A
-    node's weight is its PVC size in GiB, so 1/2048 of the PVC is half the weight in MiB.
+    Blobs must be small relative to a disk, because a few large blobs would be distributed unevenly
+    (docs/design/storage-nodes.md#blob-placement). A node's weight is its PVC size in GiB, so 1/2048 of the PVC is half
+    the weight in MiB.
     """
     return min(max(min(node.weight for node in config.page_keepers) * MIB // 2, LEAST_BLOB), LARGEST_BLOB)
 

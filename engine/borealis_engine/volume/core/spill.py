@@ -1,10 +1,12 @@
-"""Placement and disk space rules for private blobs, which hold an instance's spilled pages (decision 127).
+"""Placement and disk space rules for private blobs, which hold an instance's spilled pages.
 
 A storage node's free space has three thresholds. Below the highest one it accepts no private blob. Below the next one
 it deletes private blobs. Only below the lowest one does it refuse page images, and then the log. So by the time that a
 node refuses either, it holds only the writer's private blobs (`core.spill_leases`), and a small allowance of pages that
 log replay has spilled. Without that allowance, no instance could start on a full volume, and the materializer could not
 make the page image that frees the log.
+
+See docs/design/cache.md#private-blobs.
 """
 
 import re

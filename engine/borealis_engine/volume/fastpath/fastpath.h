@@ -1,7 +1,7 @@
 /* The fast paths of a commit and of a page read, in C, without a line of Python in them.
 
    Python has an equivalent of everything here. The C versions touch a tenth of the code and data, which matters to a
-   commit that waits for four processes (decision 014). Everything is called through ctypes.
+   commit that waits for four processes (docs/design/commit-and-failover.md#the-fast-path). Everything is called through ctypes.
 
    Assertions say what cannot be wrong unless Python or the library itself is. They are on where the engine is developed
    and tested, and off (NDEBUG) in a wheel. What a peer or the server sends is never asserted: it is validated, and left

@@ -1,4 +1,7 @@
-"""The C structures shared with the native library for fetching pages from storage nodes (decision 142)."""
+"""The C structures shared with the native library for fetching pages from storage nodes.
+
+See docs/design/cache.md#native-fetches.
+"""
 
 import ctypes
 from ctypes import POINTER, c_double, c_int, c_int32, c_int64, c_uint8, c_uint32, c_uint64, c_void_p

@@ -1,4 +1,7 @@
-"""The C structures that Python shares with the native library for searching the transaction log (decision 153)."""
+"""The C structures that Python shares with the native library for searching the transaction log.
+
+See docs/design/undo.md#log-search.
+"""
 
 import ctypes
 from ctypes import POINTER, c_char_p, c_int, c_int64, c_uint8, c_uint32, c_uint64, c_void_p

@@ -1,7 +1,9 @@
-"""The compressed form of an append, in which the native library sends bulk log (decision 139).
+"""The compressed form of an append, in which the native library sends bulk log.
 
 A compressed append has its own message type, but the same fields as `Append`. Its data is one zstd frame that includes
 the uncompressed size. Decoders turn it into an ordinary `Append`, so no other code sees the difference.
+
+See docs/design/log-protocol.md#compression.
 """
 
 from typing import Final

@@ -86,7 +86,7 @@ def pack_layer(content: bytes, seal: ChunkCipher, image_format: int) -> PackedLa
 def choose_chunk_pages(content: bytes) -> int:
     """Return how many pages to compress together: the fewest of 2, 4 or 8 that reach the target compressed size.
 
-    The target is about CHUNK_BYTES (decision 142).
+    The target is about CHUNK_BYTES (docs/design/cache.md#native-fetches).
     """
     count = len(content) // PAGE
     if count <= CHUNK_PAGES:  # a sample would add much to the cost of scattered changes

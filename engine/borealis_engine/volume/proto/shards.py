@@ -1,7 +1,9 @@
-"""Shards: immutable lists of blob names that successive page images share (decision 136).
+"""Shards: immutable lists of blob names that successive page images share.
 
 A shard consists of a line that identifies the format, a line of JSON, and one record for each blob, sorted by name. So
 a name is found without parsing the others. A *mask* is a set of positions in a shard, as the bits of a number.
+
+See docs/design/images.md#shards.
 """
 
 import hashlib

@@ -1,8 +1,10 @@
-"""Supervises background tasks, so that none fails or hangs unnoticed (decision 059).
+"""Supervises background tasks, so that none fails or hangs unnoticed.
 
 Start a task that nobody awaits with `start_task`, or with `Tasks` if its failure should stop its owner. Wrap a step
 that could block indefinitely in `expect_within`. `describe_faults` returns the failed tasks and the overdue steps for
 the process's status.
+
+See docs/design/monitoring.md#task-failures.
 """
 
 import asyncio

@@ -2,5 +2,5 @@
 
     files > cuts
 
-In this diagram, a module may import only those to its right. See decision 111.
+In this diagram, a module may import only those to its right. See docs/design/mysql.md#binlog-files.
 """

@@ -1,10 +1,12 @@
-"""Applies a transaction in the agent's SQL session, after mysqld's applier has failed to (decision 108).
+"""Applies a transaction in the agent's SQL session, after mysqld's applier has failed to.
 
 The applier processes rows in batches, and stops at a row that a cascade has already deleted. Here a failing event is
 applied row by row, in the order in which the writer has changed them.
 
 Invariant: a transaction commits only if each of its rows has the outcome that it had on the writer. The exception is a
 lenient replay, which the user must request: it commits anyway, and records the differing rows in a table.
+
+See docs/design/mysql.md#failing-transactions.
 """
 
 import asyncio

@@ -1,5 +1,5 @@
 /* The binary interface between mysqld 8.4 or 9.7 and a plugin, as far as this plugin uses it. It is declared by hand, because
-   packages of MySQL have no headers for server plugins (decision 088).
+   packages of MySQL have no headers for server plugins (docs/design/mysql.md#licence).
 
    mysqld refuses a plugin whose three version numbers do not fit its own, and the linker one whose symbols it lacks.
    `PluginHost.require_loaded` notices both. */

@@ -114,7 +114,7 @@ static struct audit_hooks idle = {.interface = AUDIT_INTERFACE, .notify = ignore
 
 EXPORTED int _mysql_plugin_interface_version_ = PLUGIN_INTERFACE;
 EXPORTED int _mysql_sizeof_struct_st_plugin_ = sizeof(struct plugin);
-/* `licence` stays 0, which means neither GPL nor BSD (decision 088). */
+/* `licence` stays 0, which means neither GPL nor BSD (docs/design/mysql.md#licence). */
 EXPORTED struct plugin _mysql_plugin_declarations_[] = {
     {.kind = AUDIT_PLUGIN, .hooks = &audit, .name = "borealis", .author = "Borealis", .version = 0x0100,
      .description = "Keeps all copies equal, and feeds the audit log", .start = start, .stop = stop, .status = status,

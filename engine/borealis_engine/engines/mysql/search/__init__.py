@@ -1,1 +1,4 @@
-"""Searches the binlog for transactions that destroyed data (decision 153). The entry point is `scan.BinlogScan`."""
+"""Searches the binlog for transactions that destroyed data. The entry point is `scan.BinlogScan`.
+
+See docs/design/undo.md#log-search.
+"""

@@ -1,1 +1,4 @@
-"""The upgrade of a MySQL database to a later release series (decision 163)."""
+"""The upgrade of a MySQL database to a later release series.
+
+See docs/design/upgrades.md#mysql-upgrades.
+"""

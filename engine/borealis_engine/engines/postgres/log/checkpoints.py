@@ -2,7 +2,7 @@
 
 Replay from a page image starts at a checkpoint of the writer. Borealis's preloaded library provides light checkpoints,
 which write no buffers and cost little more than their WAL record. So the agent requests one every few seconds, whether
-a page image follows or not (decision 140).
+a page image follows or not (docs/design/images.md#light-checkpoints).
 
 Without that library, each checkpoint writes all dirty buffers. The agent then sets `max_wal_size` according to the
 permitted replay time, so that PostgreSQL starts the checkpoints itself and spreads their writes over time. No I/O.

@@ -1,4 +1,7 @@
-"""Controls light checkpoints, which skip writing dirty buffers (`preload/light_checkpoints.c`, decision 140)."""
+"""Controls light checkpoints, which skip writing dirty buffers (`preload/light_checkpoints.c`).
+
+See docs/design/images.md#light-checkpoints.
+"""
 
 import ctypes
 from collections.abc import Mapping

@@ -1,7 +1,7 @@
 """The mailbox: shared memory through which commits notify the agent and wait for durability, bypassing the walsender.
 
-`postgres/preload/mailbox.c` is PostgreSQL's end, and decision 138 has the reasons. Both ends need atomic operations, so
-without the native libraries the walsender carries every commit.
+`postgres/preload/mailbox.c` is PostgreSQL's end, and docs/design/commit-and-failover.md#the-mailbox has the reasons.
+Both ends need atomic operations, so without the native libraries the walsender carries every commit.
 """
 
 import asyncio

@@ -1,9 +1,11 @@
-"""Keeps pg_wal within a share of the disk, as a cache of the volume's WAL (decision 129).
+"""Keeps pg_wal within a share of the disk, as a cache of the volume's WAL.
 
 The preloaded library evicts segments and holds the WAL receiver back (`preload/wal_cache.c`). This module chooses the
 share, and fetches the segments that PostgreSQL reads again.
 
 Invariant: `RecordStream.needed_from` covers the WAL that a standby will read and may not have on its disk.
+
+See docs/design/cache.md#wal.
 """
 
 import ctypes

@@ -1,4 +1,4 @@
-/* The role that has a DBA's privileges (decision 149). */
+/* The role that has a DBA's privileges (docs/design/security.md#the-dba-role). */
 #ifndef BOREALIS_DBA_H
 #define BOREALIS_DBA_H
 #include "preload.h"

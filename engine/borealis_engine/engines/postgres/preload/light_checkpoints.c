@@ -1,5 +1,5 @@
 /* Lets a checkpoint or restartpoint leave the dirty buffers in memory, if the agent says so
-   (borealis_engine/engines/postgres/log/light_checkpoints.py; decision 140).
+   (borealis_engine/engines/postgres/log/light_checkpoints.py; docs/design/images.md#light-checkpoints).
 
    The checkpointer searches `NBuffers` buffers for dirty ones (BufferSync, bufmgr.c), and each process has its own copy
    of that variable. It is 0 between two folders that each checkpoint lists, before and after that search.

@@ -1,4 +1,5 @@
-/* The mailbox: commits notify the agent and are released through shared memory, bypassing the walsender (decision 138).
+/* The mailbox: commits notify the agent and are released through shared memory, bypassing the walsender.
+   See docs/design/commit-and-failover.md#the-mailbox.
 
    A backend that is about to sleep in SyncRepWaitForLSN posts how far pg_wal is flushed, and sleeps on a futex instead. The
    agent reads that WAL from the file, and publishes the durable LSN. The backend then ends its own wait, as the walsender would.

@@ -1,4 +1,4 @@
-/* Lets the members of borealis_dba end the prepared transactions of other roles (decision 149).
+/* Lets the members of borealis_dba end the prepared transactions of other roles (docs/design/security.md#the-dba-role).
 
    PostgreSQL allows that only to the owner and to superusers (LockGXact, twophase.c). Becoming the owner takes a GRANT,
    which needs a transaction ID, and a forgotten prepared transaction is the usual reason that there are none left.

@@ -1,5 +1,5 @@
 /* Makes logical replication slots outlive their writer. borealis_engine/engines/postgres/slots is the agent's side, and
-   decision 110 has the reasons.
+   docs/design/postgresql.md#replication-slots has the reasons.
 
    1. PostgreSQL renames a file before it acts on a new state of a slot, and a directory before it drops one. On the
       writer, that call waits until the agent has committed the change.

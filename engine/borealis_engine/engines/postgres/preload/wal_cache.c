@@ -1,5 +1,5 @@
-/* Keeps pg_wal within its share of the disk. borealis_engine/engines/postgres/log/wal_cache.py is the agent's side, and decision
-   129 has the reasons.
+/* Keeps pg_wal within its share of the disk. borealis_engine/engines/postgres/log/wal_cache.py is the agent's side, and
+   docs/design/cache.md#wal has the reasons.
 
    No directory is recovered in place, so pg_wal is only a cache of the volume's WAL.
 

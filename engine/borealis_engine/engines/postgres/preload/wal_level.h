@@ -1,4 +1,5 @@
-/* Refuses a persistent logical slot unless wal_level is logical, as PostgreSQL itself does before 19 (decision 161). */
+/* Refuses a persistent logical slot unless wal_level is logical, as PostgreSQL itself does before 19.
+   See docs/design/postgresql.md#slots-on-postgresql-19. */
 #ifndef BOREALIS_WAL_LEVEL_H
 #define BOREALIS_WAL_LEVEL_H
 #include "preload.h"

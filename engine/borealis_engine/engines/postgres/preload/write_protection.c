@@ -1,4 +1,4 @@
-/* Keeps the transactions of clients read-only in a temporary clone (decision 156).
+/* Keeps the transactions of clients read-only in a temporary clone (docs/design/undo.md#temporary-clones).
 
    default_transaction_read_only is only a default, which a session, a role or BEGIN READ WRITE overrides. So the flag is
    set again before each statement, and PostgreSQL's own checks refuse the write. */

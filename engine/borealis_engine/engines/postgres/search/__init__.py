@@ -1,1 +1,4 @@
-"""Searches WAL for transactions that destroyed data (decision 153). The entry point is `scan.WalScan`."""
+"""Searches WAL for transactions that destroyed data. The entry point is `scan.WalScan`.
+
+See docs/design/undo.md#log-search.
+"""

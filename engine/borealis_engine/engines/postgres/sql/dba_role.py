@@ -1,9 +1,9 @@
 """Maintains the role `names.DBA`, the equivalent of RDS's `rds_superuser`, and the master user's memberships.
 
 Invariant: no privilege granted here gives access to files or programs, runs a user's code as the superuser, or can lock
-a catalog until a transaction ends. Decision 149 lists what is left out. The functions of this module write nothing when
-called again. They begin no subtransaction, so they work even with one of the transaction IDs that PostgreSQL reserves
-for repairs near wraparound.
+a catalog until a transaction ends. docs/design/security.md#the-dba-role lists what is left out. The functions of this
+module write nothing when called again. They begin no subtransaction, so they work even with one of the transaction IDs
+that PostgreSQL reserves for repairs near wraparound.
 """
 
 import logging

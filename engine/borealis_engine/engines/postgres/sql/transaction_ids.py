@@ -1,7 +1,8 @@
 """Lets the agent make the writes that a writer needs, even after wraparound protection has stopped assigning XIDs.
 
 PostgreSQL stops 3 million IDs before wraparound, and keeps those for repairs in single-user mode (varsup.c). Borealis
-has no such mode, so the preloaded library gives one of them to a transaction of the agent. See decision 119.
+has no such mode, so the preloaded library gives one of them to a transaction of the agent. See
+docs/design/commit-and-failover.md#when-promotions-keep-failing.
 
 Invariant: users get no ID of that reserve, and the agent leaves more than 2 million.
 """

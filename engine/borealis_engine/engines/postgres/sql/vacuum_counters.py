@@ -1,4 +1,4 @@
-"""Carries the counters by which autovacuum chooses tables from one writer to the next (decision 152).
+"""Carries the counters by which autovacuum chooses tables from one writer to the next.
 
 PostgreSQL keeps them in memory, and a standby has none. So a writer stores them in the database, with Borealis's other
 metadata records, and the next one adds them to its own (`preload/vacuum_counters.c`). A database's tables are divided
@@ -6,6 +6,8 @@ by OID into 64 groups, each with one record under the key `DATABASE/GROUP`. The 
 DEAD CHANGED INSERTED`: each table's counts of dead, changed and inserted tuples.
 
 Invariant: a writer adds the stored counters at most once, and overwrites none before that.
+
+See docs/design/postgresql.md#autovacuums-counters.
 """
 
 import asyncio

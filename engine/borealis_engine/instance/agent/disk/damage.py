@@ -1,10 +1,12 @@
-"""Repairs pages that are damaged on an instance's disk, for any SQL engine (decision 129).
+"""Repairs pages that are damaged on an instance's disk, for any SQL engine.
 
 If the storage nodes have a copy of the page, the local page is evicted, so that it is fetched again. Otherwise the
 instance discards its data directory, and restarts with a new one.
 
 Invariant: a reported page is acted on only if its checksum really is wrong. If the new directory has the same damage,
 the instance does not restart again, and reports a fault in its status.
+
+See docs/design/cache.md#damaged-pages.
 """
 
 import asyncio

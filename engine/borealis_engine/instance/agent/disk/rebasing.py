@@ -1,4 +1,4 @@
-"""Switches a running instance to newer page images, which frees its spilled pages and its older image (decision 129).
+"""Switches a running instance to newer page images, which frees its spilled pages and its older image.
 
 Each switch starts recording which pages are written, waits for the transactions running at that moment, waits for an
 image whose replay starts after they ended, and makes that image the disk cache's source of missing pages. An instance
@@ -6,6 +6,8 @@ whose data fits its disk does nothing.
 
 Invariant: an image is used only if it lies in the replica's own history, its replay starts at or after the position at
 which those transactions had ended, and it becomes consistent at or before the replica's present position.
+
+See docs/design/cache.md#re-basing.
 """
 
 import logging

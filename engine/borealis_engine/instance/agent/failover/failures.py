@@ -1,7 +1,9 @@
-"""Records this instance's failures as the writer, and infers other instances' failures from epochs (decision 119).
+"""Records this instance's failures as the writer, and infers other instances' failures from epochs.
 
 Invariant: the failure history survives a container restart. It is cleared only when a writer has run for LASTING_S
 seconds with all its background tasks, or when a backtrack has rewound the database.
+
+See docs/design/commit-and-failover.md#when-promotions-keep-failing.
 """
 
 import asyncio

@@ -1,7 +1,8 @@
 """The materializer: a replica without clients that turns the log into page images.
 
 Invariant: it holds no durable state. It is never promoted, and if it crashes or hangs, another one continues from the
-newest committed image. It needs no full copy of the database: like an instance's, its disk is a cache (decision 052).
+newest committed image. It needs no full copy of the database: like an instance's, its disk is a cache
+(docs/design/images.md#the-materializer).
 """
 
 import asyncio

@@ -1,9 +1,11 @@
-"""Switches the materializer's disk cache to the page images that it has just made (decision 052).
+"""Switches the materializer's disk cache to the page images that it has just made.
 
 Changed pages can then be evicted, because they can be fetched again from the new image.
 
 Invariant: the cache starts to track page writes while the server is still paused for making the image. So every page
 that has not been written since is identical in the image.
+
+See docs/design/images.md#the-materializer.
 """
 
 import logging

@@ -1,7 +1,9 @@
-"""Makes page images for Snapshots, using a temporary database server beside the materializer's own (decision 137).
+"""Makes page images for Snapshots, using a temporary database server beside the materializer's own.
 
 The operator requests each image in the volume's configuration. Invariant: the image stays pinned until the request is
 withdrawn. The operator withdraws it in the same configuration update that pins the image permanently.
+
+See docs/design/backup.md#snapshot-images.
 """
 
 import asyncio

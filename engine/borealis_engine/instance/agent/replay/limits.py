@@ -1,8 +1,10 @@
-"""Tracks the parameters that a replica must set at least as high as the writer, such as max_connections (decision 060).
+"""Tracks the parameters that a replica must set at least as high as the writer, such as max_connections.
 
 These parameters are called limits here. A replica starts with values at least as high as the log requires. So a limit
 must be raised on the readers first, and lowered on the writer first. A reader restarts with a lower value only once a
 page image exists from which it need not replay any log that was written with the higher value.
+
+See docs/design/postgresql.md#limits-for-replay.
 """
 
 import time

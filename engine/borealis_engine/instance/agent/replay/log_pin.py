@@ -1,10 +1,12 @@
-"""Makes the volume retain the log that a lagging replica has no space for on its own disk (decision 129).
+"""Makes the volume retain the log that a lagging replica has no space for on its own disk.
 
 The volume retains the log that follows each page image that it keeps. So the replica pins the newest image that
 precedes the log it still needs. It also pins the following image, which takes over as replay advances.
 
 Invariant: the log that a replica pins is limited to a share of the smallest storage node's PVC. A replica that lags
 further loses that log, and restarts from a newer page image.
+
+See docs/design/cache.md#wal.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Pauses an idle instance when the operator asks, and resumes it at the first connection (decision 117).
+"""Pauses an idle instance when the operator asks, and resumes it at the first connection.
 
     ACTIVE -> PREPARING -> PAUSED -> DEEP          a connection or the operator:  PAUSED, DEEP -> RESUMING -> ACTIVE
 
@@ -7,6 +7,8 @@ In PAUSED, a standby server is ready to be promoted. In DEEP, no server runs.
 Invariants: the agent starts to make new connections wait only at a moment when no connection is open. An instance that
 paused as the writer passes the waiting connections to its server only once it is the writer again. A reader does so
 only once it is ready and has moved past the paused writer's epoch, so that it lacks no commit.
+
+See docs/design/instances.md#pause-and-resume.
 """
 
 import asyncio

@@ -1,9 +1,11 @@
-"""Lets an agent of an encrypted volume work only while the user's KMS key may be used (decision 082).
+"""Lets an agent of an encrypted volume work only while the user's KMS key may be used.
 
 Invariants:
 - Only the key ring in the volume's configuration encrypts data. A ring that this agent generates is only a proposal.
 - The agent starts once that ring is unwrapped. It stops if the KMS keeps refusing the key, but never in a KMS outage.
 - A ring is proposed only after the KMS has unwrapped it, so that the volume never gets one that cannot be opened.
+
+See docs/design/security.md#the-key-ring.
 """
 
 import asyncio

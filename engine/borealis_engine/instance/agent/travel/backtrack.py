@@ -1,4 +1,4 @@
-"""Takes a volume back to an earlier point, in place (decision 044).
+"""Takes a volume back to an earlier point, in place.
 
 The log is never truncated. The writer runs point-in-time recovery in a second database server, while its own server
 keeps serving clients. Then the writer resigns, and the restored files begin a new branch of the log (`branching`). If
@@ -6,6 +6,8 @@ no instance can become the writer, because replay has stopped or promotions fail
 promoting its server, and runs the same steps.
 
 Invariant: the epoch history keeps the backtrack's name, so a backtrack happens once at most.
+
+See docs/design/backup.md#backtracks.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Makes a cleanly shut down data directory the current database of its volume, on a new log branch (decision 044).
+"""Makes a cleanly shut down data directory the current database of its volume, on a new log branch.
 
 The agent wins an election for a new epoch, which is marked as a backtrack. It then publishes the directory as a page
 image, and writes one record at which every replica stops. Every instance then attaches again from that image.
@@ -7,6 +7,8 @@ Invariants:
 - The image is committed before its record is written. The branch has begun if the next election finds the record.
   Otherwise the epoch wrote nothing and is dropped from the history, and the database is unchanged.
 - A branch never begins if another writer has written log since the directory was prepared.
+
+See docs/design/backup.md#backtracks.
 """
 
 import asyncio

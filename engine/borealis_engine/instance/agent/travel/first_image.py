@@ -2,8 +2,8 @@
 
 A clone or restore gets a new log in epoch 1, as every new volume does. Its initial page image (image 0) contains only
 that log. The restored files become a second page image, which is published before the volume is initialized. That image
-references the source's blobs instead of copying them (decisions 045 and 054), unless the rules for encryption keys in
-the module `source_keys` forbid that.
+references the source's blobs instead of copying them (docs/design/backup.md#clones and docs/design/backup.md#restores),
+unless the rules for encryption keys in the module `source_keys` forbid that.
 
 Invariants: a volume is initialized only after its source has pinned the referenced blobs. Several instances may restore
 concurrently, and only the image of the one that wins the election may be used. So each starts its log at a random LSN,

@@ -1,7 +1,9 @@
-"""Makes a self-contained page image for a Snapshot, so that it no longer retains the volume's log (decision 137).
+"""Makes a self-contained page image for a Snapshot, so that it no longer retains the volume's log.
 
 Such an image is the database as a clean shutdown at the Snapshot's position has left it. It shares the blobs of older
 images, belongs to no epoch, and has the few bytes of log that it needs in its manifest.
+
+See docs/design/backup.md#snapshot-images.
 """
 
 import time

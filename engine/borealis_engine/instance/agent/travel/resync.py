@@ -1,10 +1,12 @@
-"""Resynchronizes all replicas from the writer's own files, if their replay has stopped or diverged (decision 107).
+"""Resynchronizes all replicas from the writer's own files, if their replay has stopped or diverged.
 
 The writer shuts its server down, and its data directory begins a new branch of the log, as in a backtrack.
 
 Invariant: after the shutdown this directory is the only complete copy. It is kept, and the agent retries starting the
 branch, until that succeeds or another instance has served as the writer. An agent that is killed meanwhile resumes
 after its restart. If pages of the directory are lost, the agent reports that, and leaves the next step to the user.
+
+See docs/design/instances.md#resynchronization.
 """
 
 import asyncio

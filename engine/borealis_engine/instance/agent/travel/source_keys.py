@@ -1,8 +1,10 @@
-"""The encryption rules for a clone or restore: whether it may share its source's blobs, and how (decision 081).
+"""The encryption rules for a clone or restore: whether it may share its source's blobs, and how.
 
 Invariants: a clone or restore of an encrypted source is encrypted too. It shares the source's blobs only if both
 volumes are unencrypted, or if its own key ring contains the blobs' data keys. Otherwise every page is read once, and
 written again under the new volume's key.
+
+See docs/design/security.md#keys-of-clones-and-backups.
 """
 
 import asyncio

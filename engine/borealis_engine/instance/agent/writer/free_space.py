@@ -4,7 +4,8 @@ Log that the server has written cannot be undone, and it piles up on the instanc
 writes stop while there is still space for the log that follows the decision, which is estimated from recent growth.
 New transactions become read-only, and running write statements are cancelled.
 
-Space is also reserved for the next page image, because only an image frees log and dropped tables (decision 135).
+Space is also reserved for the next page image, because only an image frees log and dropped tables
+(docs/design/storage-nodes.md#full-volumes).
 
 `Brake` decides when to stop and resume writes, without I/O. `SpaceKeeper` applies its decisions to the server.
 """

@@ -1,7 +1,9 @@
-"""Compares this region's master password with the one that another region has set in the database (decision 105).
+"""Compares this region's master password with the one that another region has set in the database.
 
 Invariant: each request is answered by a comparison made after that request. An older result, such as one from before a
 promotion, could be outdated, and could lead the operator to set a password that is no longer in use.
+
+See docs/design/regions.md#the-master-password.
 """
 
 import asyncio

@@ -1,7 +1,9 @@
-"""How fast a writer may produce log, so that the materializer keeps up (decision 134). Pure.
+"""How fast a writer may produce log, so that the materializer keeps up. Pure.
 
 Invariant: writes are limited only while the materializer reports that it is replaying or capturing a page image.
 Slowing the writer down would not help a materializer that is dead, unreachable or stuck.
+
+See docs/design/commit-and-failover.md#back-pressure.
 """
 
 import math

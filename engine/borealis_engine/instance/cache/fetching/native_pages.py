@@ -1,6 +1,8 @@
-"""Hands the server's page request connections to the native library, which fetches pages faster (decision 142).
+"""Hands the server's page request connections to the native library, which fetches pages faster.
 
 Invariant: the library only saves time. Pages that it has not fetched stay missing, and Python fetches them.
+
+See docs/design/cache.md#native-fetches.
 """
 
 import asyncio

@@ -1,10 +1,12 @@
-"""Tells the native library where a page image stores its pages, so that it can fetch missing ones (decision 142).
+"""Tells the native library where a page image stores its pages, so that it can fetch missing ones.
 
 The locations are loaded per 1 GiB section of a file, and per blob. The library reads only from the image that currently
 backs the disk cache.
 
 Invariants: the library serves no request for an extent between the calls `take_back` and `lend`, nor while any of the
 extent's missing pages is spilled. Pages become missing only between those calls, and `lend` checks for spilled ones.
+
+See docs/design/cache.md#native-fetches.
 """
 
 import ctypes

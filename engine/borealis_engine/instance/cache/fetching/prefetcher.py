@@ -1,4 +1,7 @@
-"""Gathers the pages that a server is going to read into batches, and fetches several batches at once (decision 051)."""
+"""Gathers the pages that a server is going to read into batches, and fetches several batches at once.
+
+See docs/design/cache.md#fetches-for-replay.
+"""
 
 import asyncio
 from collections import defaultdict, deque

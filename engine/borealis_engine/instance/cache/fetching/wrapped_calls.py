@@ -2,7 +2,7 @@
 
 Through a call that the library does not wrap, the server would read zeros in place of missing pages, and an image would
 lack what it wrote. So the dynamic symbols of both files are compared (elf(5)) before the first start. They are read
-with `struct`, because pyelftools would delay that start by a noticeable time (decision 075).
+with `struct`, because pyelftools would delay that start by a noticeable time (docs/develop/layout.md#libraries).
 """
 
 import mmap

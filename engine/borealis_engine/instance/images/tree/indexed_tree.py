@@ -1,8 +1,10 @@
-"""The file tree of format 2, of which only the root and the startup files are read in advance (decision 131).
+"""The file tree of format 2, of which only the root and the startup files are read in advance.
 
 A file is divided into *sections* of 1 GiB, and each section has an entry in a hash table. For a file of a single extent
 (8 MiB), the entry holds the locations of the pages directly. Otherwise it points to a list of all extents of the
 section, and possibly to a second list of the extents that have changed since the first was written.
+
+See docs/design/images.md#the-file-tree.
 """
 
 import json

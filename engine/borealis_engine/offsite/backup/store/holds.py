@@ -1,10 +1,12 @@
-"""Protects Snapshots in a backup from expiry (decision 048).
+"""Protects Snapshots in a backup from expiry.
 
 A hold is an empty object with an LSN in its name. Expiry keeps the page image and log needed to restore that LSN.
 
 Invariants: a Snapshot is reported only once its hold, page image and log are in the store. A hold is deleted only on
 the basis of a configuration newer than the one that created it, and pin names are never reused. So a frozen or
 partitioned backup process never releases an existing Snapshot.
+
+See docs/design/backup.md#holds.
 """
 
 import time

@@ -2,7 +2,7 @@
 
 A rotation rewraps the same data keys. Each wrapping is an object named after the version of the volume's configuration,
 and the highest name wins. So a frozen backup process cannot bring back a ring whose KMS key version has since been
-destroyed (decision 081).
+destroyed (docs/design/security.md#keys-of-clones-and-backups).
 """
 
 from contextlib import suppress

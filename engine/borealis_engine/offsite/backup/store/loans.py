@@ -1,10 +1,12 @@
-"""Page images that a backup keeps for restored clusters that still fetch pages from it (decision 054).
+"""Page images that a backup keeps for restored clusters that still fetch pages from it.
 
 A restored cluster pins an image with a loan: a copy of the image's description, stored under that cluster's uid.
 
 Invariant: expiry never removes a blob of a pinned image. The restored cluster first writes the loan, and then checks
 that the image's description still exists. Expiry first removes the description, and then reads the loans. So if they
 race, either the restore sees that the image has expired, or expiry sees the loan.
+
+See docs/design/backup.md#restores.
 """
 
 from contextlib import suppress

@@ -1,4 +1,4 @@
-"""Tracks which blobs a backup's page images reference, and whether those blobs exist (decision 136).
+"""Tracks which blobs a backup's page images reference, and whether those blobs exist.
 
 A *place* is a blob's object name relative to the backup's folder, and an *index* is an object that lists places. Only
 64-bit hashes of an index's places are kept in memory. A collision would keep an unneeded blob, or hide a missing one,
@@ -6,6 +6,8 @@ until the process restarts.
 
 Listing the blobs costs more as the backup grows, so larger backups are listed less often. For images with indexes, a
 blob that was listed or written is assumed to exist for LISTING_S seconds times the number of listed blobs.
+
+See docs/design/images.md#shards.
 """
 
 import asyncio

@@ -1,4 +1,7 @@
-"""Simulated Snapshots (decision 036): read the durable LSN, pin it in the configuration, then confirm the pin."""
+"""Simulated Snapshots: read the durable LSN, pin it in the configuration, then confirm the pin.
+
+See docs/design/images.md#retention.
+"""
 
 from typing import Final
 

@@ -7,7 +7,7 @@ only once. If it does not win, it resigns the epoch, so that other candidates ne
 Four answers are not enough if the best log among them may lack acknowledged commits (`recovery.doubt`). The candidate
 then waits for more answers, and the round fails if those do not resolve the question. Likewise, four empty logs do not
 prove that the volume is new if an epoch was promised before, because an earlier candidate may have initialized it on
-the other members. So all members are asked first (decision 017).
+the other members. So all members are asked first (docs/design/log-protocol.md#election-checks).
 """
 
 from collections.abc import Callable, Mapping

@@ -1,4 +1,4 @@
-"""Decides when a reader campaigns although no operator has asked it to (decision 094).
+"""Decides when a reader campaigns although no operator has asked it to.
 
 The reader sends non-binding pre-votes to learn whether storage nodes are in contact with a leader. It polls no node
 while the log grows, a single node (the witness) while that node reports a leader, and all nodes otherwise. The volume
@@ -10,6 +10,8 @@ Invariants:
 - Time in which this process did not run does not count as waiting.
 
 Safety rests on neither: the campaign asks the storage nodes again. Durations without `_s` are in leases.
+
+See docs/design/commit-and-failover.md#without-the-operator.
 """
 
 from dataclasses import dataclass

@@ -1,6 +1,8 @@
-"""Answers `GET /load` and `GET /history` on the probe port, which every pod can reach (decision 148).
+"""Answers `GET /load` and `GET /history` on the probe port, which every pod can reach.
 
 Invariant: without the pod's token, a client gets no history, and gets statements only if the cluster publishes them.
+
+See docs/design/security.md#statement-tokens.
 """
 
 import base64

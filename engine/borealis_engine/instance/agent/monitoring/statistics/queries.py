@@ -1,6 +1,8 @@
-"""Runs the queries of `spec.monitoring.queries`, one at a time (decision 146).
+"""Runs the queries of `spec.monitoring.queries`, one at a time.
 
 Invariant: no query outlasts its timeout, and one that fails has no series and affects no other one.
+
+See docs/design/monitoring.md#metric-queries.
 """
 
 import asyncio

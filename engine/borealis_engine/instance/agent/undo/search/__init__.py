@@ -1,1 +1,4 @@
-"""Searches the retained log for transactions that destroyed data, for any SQL engine (decision 153)."""
+"""Searches the retained log for transactions that destroyed data, for any SQL engine.
+
+See docs/design/undo.md#log-search.
+"""
