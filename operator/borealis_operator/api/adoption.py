@@ -1,7 +1,9 @@
-"""Parse the state needed to adopt a volume: its ID, its record ConfigMap, and `status.adoption` (decision 118).
+"""Parse the state needed to adopt a volume: its ID, its record ConfigMap, and `status.adoption`.
 
 A volume's ID is the uid of the DBCluster that created it. Disks, certificates, loans and the backup's folder have that
 ID. A later DBCluster that adopts the volume has another uid, which only owner references and events use.
+
+See docs/design/operator.md#adoption.
 """
 
 import json

@@ -1,4 +1,7 @@
-"""The retention settings in effect, and the reductions that are waiting out their notice period (decision 124)."""
+"""The retention settings in effect, and the reductions that are waiting out their notice period.
+
+See docs/design/operator.md#the-notice-period.
+"""
 
 import json
 from collections.abc import Iterable, Mapping

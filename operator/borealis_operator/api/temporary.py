@@ -1,4 +1,7 @@
-"""Parse `spec.temporaryCloneOf`, which marks a clone created for a single `borealis` command (decision 156)."""
+"""Parse `spec.temporaryCloneOf`, which marks a clone created for a single `borealis` command.
+
+See docs/design/undo.md#temporary-clones.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass

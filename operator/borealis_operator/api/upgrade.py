@@ -1,4 +1,7 @@
-"""Read the state of a major upgrade from a DBCluster's status (decision 114)."""
+"""Read the state of a major upgrade from a DBCluster's status.
+
+See docs/design/upgrades.md#major-upgrades.
+"""
 
 from typing import Final
 

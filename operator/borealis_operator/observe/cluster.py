@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import secrets
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -13,11 +13,11 @@ from borealis_engine.contract.volume import VolumeConfig
 from borealis_operator.api.adoption import ANNOTATION_VOLUME_ID, Stage
 from borealis_operator.api.backtrack import parse_backtrack
 from borealis_operator.api.catalogue import Catalogue
-from borealis_operator.api.clone import read_clones
+from borealis_operator.api.clone import Clone, read_clones
 from borealis_operator.api.cluster import Cluster, ClusterKey
 from borealis_operator.api.declared import DATABASE, ROLE, Declaration, parse_declaration
 from borealis_operator.api.errors import AgentError, Conflict, KubeDown, KubeError, NameTaken, NotFound
-from borealis_operator.api.fields import Object, section
+from borealis_operator.api.fields import Manifest, Object, section
 from borealis_operator.api.forgiving import Faults
 from borealis_operator.api.labels import SELECTING, find_foreign_disks, has_owner, is_owned
 from borealis_operator.api.live import read_secret
@@ -27,11 +27,11 @@ from borealis_operator.api.names import (
     MANAGER,
     PROXY,
     cluster_selector,
+    origin_label,
     tls_name,
     volume_name,
 )
 from borealis_operator.kube.port import Kube
-from borealis_operator.observe.guests import find_guest_pods
 from borealis_operator.observe.last_known_good import with_last_known_good
 from borealis_operator.observe.lost_labels import Objects, find_unlabelled, restore_labels
 from borealis_operator.observe.needed_snapshots import find_needed_snapshots
@@ -135,7 +135,7 @@ async def _observe_live(kube: Kube, agents: Agents, cluster: Cluster, faults: Fa
         backtracks=tuple(each for each in map(parse_backtrack, backtracks) if each.cluster == cluster.name),
         declarations=declarations,
         clones=clones,
-        guest_pods=await find_guest_pods(kube, agents, cluster.key, clones),
+        guest_pods=await _find_guest_pods(kube, agents, cluster.key, clones),
         source_volume=await find_source_volume(kube, cluster, volume),
         faults=(*faults, *instance_faults),
         other_budgets=tuple(b for b in budgets if not is_owned(b, cluster.uid)),
@@ -249,3 +249,22 @@ async def _ask_configurations(agents: Agents, pods: Iterable[Pod]) -> dict[str, 
 
     await asyncio.gather(*(ask(pod, status.member) for pod in pods if (status := pod.storage_status)))
     return found
+
+
+async def _find_guest_pods(
+    kube: Kube, agents: Agents, key: ClusterKey, clones: Sequence[Clone]
+) -> tuple[tuple[Pod, Manifest], ...]:
+    """Return each pod of a clone that reads the volume of cluster `key`, with its live object.
+
+    `clones` are the namespace's clusters that still depend on a source, including clones of clones. The pod statuses
+    come from the connections that the clones' own passes maintain. A CA rollover of the cluster waits for these pods.
+    """
+    if not any(clone.source == key.name for clone in clones):
+        return ()
+    names = {clone.name for clone in clones}
+    found = await kube.list("Pod", key.namespace, selector=f"{origin_label(key.name)}=true")
+    return tuple(
+        (read_pod(live, agents.latest(live["metadata"]["uid"])), live)
+        for live in found
+        if live["metadata"]["labels"].get(LABEL_CLUSTER) in names
+    )

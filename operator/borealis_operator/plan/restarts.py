@@ -1,6 +1,8 @@
-"""Decide when planned restarts may happen, and in which order pods take a new engine image (decision 090).
+"""Decide when planned restarts may happen, and in which order pods take a new engine image.
 
 These rules apply only to rolling restarts. Repairs and failovers never wait for the maintenance window.
+
+See docs/design/operator-pods.md#maintenance.
 """
 
 from collections.abc import Iterable

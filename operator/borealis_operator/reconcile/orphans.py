@@ -22,7 +22,7 @@ from borealis_operator.execute.executor import Executor
 from borealis_operator.plan.access.declared.steps import orphan_declaration_steps
 from borealis_operator.plan.actions import Action
 from borealis_operator.plan.cluster.backtracks import orphan_backtrack_steps
-from borealis_operator.plan.instances.orphan import orphan_instance_steps
+from borealis_operator.plan.instances.status import orphan_instance_steps
 from borealis_operator.plan.lifecycle.deletion import service_ended
 from borealis_operator.plan.snapshots.stored import restorable_steps
 from borealis_operator.plan.snapshots.taking import due_snapshots, orphan_steps

@@ -25,7 +25,6 @@ from borealis_operator.execute.executor import Executor
 from borealis_operator.kube.port import Kube
 from borealis_operator.kube.turns import keep_place
 from borealis_operator.observe.cluster import observe_cluster
-from borealis_operator.observe.expiry import first_expiry
 from borealis_operator.observe.port import Agents
 from borealis_operator.observe.source import with_origin
 from borealis_operator.observe.surroundings import SurroundingsCache
@@ -35,7 +34,7 @@ from borealis_operator.plan.adoption.restored_disks import (
 )
 from borealis_operator.plan.assessment import Assessment, assess
 from borealis_operator.plan.cluster.failure import failure_steps
-from borealis_operator.plan.cluster.measures import measure_cluster
+from borealis_operator.plan.cluster.measures import first_expiry, measure_cluster
 from borealis_operator.plan.cluster.mode_choice import decide_mode
 from borealis_operator.plan.cluster.modes import (
     Adopting,

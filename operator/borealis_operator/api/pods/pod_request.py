@@ -1,8 +1,10 @@
-"""The user's settings for one pod, and their digest, which alone decides whether the pod is outdated (decision 062).
+"""The user's settings for one pod, and their digest, which alone decides whether the pod is outdated.
 
 Kubernetes admission controllers may rewrite images and add containers, tolerations and limits, and each Borealis
 release renders pods in its own way. The digest covers none of that. It leaves out empty fields, so a new field changes
 no digest until a user sets it.
+
+See docs/design/operator-pods.md#pod-digests.
 """
 
 import hashlib

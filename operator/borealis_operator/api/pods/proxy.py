@@ -1,4 +1,7 @@
-"""Parse `spec.proxy`, and name the objects of the proxy (decision 093)."""
+"""Parse `spec.proxy`, and name the objects of the proxy.
+
+See docs/design/postgresql.md#the-proxy.
+"""
 
 import re
 from dataclasses import dataclass, field

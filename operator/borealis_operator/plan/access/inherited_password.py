@@ -1,8 +1,10 @@
-"""Decide whether the master password comes from this region's Secret or from another region (decision 105).
+"""Decide whether the master password comes from this region's Secret or from another region.
 
 Invariant: a new writer never applies a password that the Secret already held while this region was a secondary, unless
 the database has that password anyway. The primary region may have changed the password since, and applying the stale
 Secret would undo that change. To recognize such a password, the master Secret stores its fingerprint.
+
+See docs/design/regions.md#the-master-password.
 """
 
 import hashlib

@@ -1,7 +1,9 @@
-"""Maintain one Service per DBInstance: a stable name that works without the operator (decision 091).
+"""Maintain one Service per DBInstance: a stable name that works without the operator.
 
 A name is published only once the cluster owns its Service. Otherwise clients would send their passwords to an unrelated
 Service.
+
+See docs/design/operator.md#instance-services.
 """
 
 from collections.abc import Iterator, Sequence

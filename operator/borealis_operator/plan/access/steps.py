@@ -2,16 +2,19 @@
 
 from collections.abc import Iterator
 
+from borealis_operator.api.clients import FIELD
 from borealis_operator.api.fields import section
+from borealis_operator.api.labels import is_owned
 from borealis_operator.api.names import master_name
 from borealis_operator.plan.access.assessment import AccessAssessment
 from borealis_operator.plan.access.custom_endpoints import custom_endpoint_steps
 from borealis_operator.plan.access.instance_endpoints import find_published, instance_endpoint_steps
-from borealis_operator.plan.access.network_policy import policy_steps
 from borealis_operator.plan.access.services import service_steps
 from borealis_operator.plan.access.tls.steps import tls_steps
-from borealis_operator.plan.actions import Action, MakeMaster, Patch, SetDatabase
+from borealis_operator.plan.actions import Action, Apply, Create, Delete, MakeMaster, Patch, SetDatabase
 from borealis_operator.plan.ensure import ensure_object
+from borealis_operator.plan.facts import Facts
+from borealis_operator.render.policies import POLICY, policy_name, render_policy
 from borealis_operator.render.secrets import INHERITED, PROXY_URI, render_master, render_secret
 
 
@@ -19,13 +22,35 @@ def access_steps(a: AccessAssessment) -> Iterator[Action]:
     """Create the objects needed before the first pod: NetworkPolicy, certificates, master Secret and Services."""
     facts = a.facts
     cluster = a.facts.cluster
-    yield from policy_steps(facts)
+    yield from _keep_network_policy(facts)
     yield from tls_steps(a.tls)
     if a.password:
         yield from _keep_master_secret(a)
     elif not cluster.spec.master_secret and not facts.live("Secret", master_name(cluster.name)):
         yield MakeMaster(cluster=cluster)
     yield from service_steps(facts)
+
+
+def _keep_network_policy(facts: Facts) -> Iterator[Action]:
+    """Maintain the NetworkPolicy if the chart sets `networkPolicies.enabled`; otherwise delete it.
+
+    The chart enables it by giving the operator the selector of its own pods.
+
+    While `spec.allowedClients` cannot be read, an existing policy stays as it is, and a new one admits no client.
+    """
+    cluster = facts.cluster
+    operator = facts.operator_peer
+    live = facts.live(POLICY, policy_name(cluster.name))
+    if operator is None:
+        if live and is_owned(live, cluster.uid):
+            yield Delete(kind=POLICY, name=live["metadata"]["name"], uid=live["metadata"]["uid"])
+        return
+    unread = any(fault.field == FIELD for fault in facts.faults)
+    wanted = render_policy(cluster, operator, () if unread else cluster.spec.clients)
+    if live is None:
+        yield Create(manifest=wanted)
+    elif not unread and live.get("spec") != wanted["spec"]:  # exact comparison: an extra peer is a security hole
+        yield Apply(manifest=wanted)
 
 
 def _keep_master_secret(a: AccessAssessment) -> Iterator[Action]:

@@ -1,8 +1,10 @@
-"""Let a DBCluster adopt the volume left behind by an earlier DBCluster of the same name (decision 118).
+"""Let a DBCluster adopt the volume left behind by an earlier DBCluster of the same name.
 
 Invariants: a DBCluster adopts only the volume whose ID it names. Nothing is changed until all checks have passed. One
 write of the status commits the adoption; the objects get their owner afterwards, so a DBCluster that is deleted before
 that write deletes nothing.
+
+See docs/design/operator.md#adoption.
 """
 
 from collections.abc import Iterator, Mapping, Sequence

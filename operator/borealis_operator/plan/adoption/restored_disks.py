@@ -1,4 +1,4 @@
-"""Bring disks that were restored from copies into service. Each may date from a different moment (decision 118).
+"""Bring disks that were restored from copies into service. Each may date from a different moment.
 
 An election relies on each commit being on a write quorum, which such copies do not ensure. So the storage nodes first
 report where their logs end, and then the least advanced ones stay down until a new writer has been elected.
@@ -6,6 +6,8 @@ report where their logs end, and then the least advanced ones stay down until a 
 Invariants: every quorum that can elect a writer includes the most advanced disk. No storage node is replaced because
 its disk is restored late. The new log never goes into the earlier backup, which may have other commits at the same
 LSNs.
+
+See docs/design/operator.md#adoption.
 """
 
 from collections.abc import Iterator, Mapping

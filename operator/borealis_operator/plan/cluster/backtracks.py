@@ -1,10 +1,10 @@
 """Execute Backtracks one at a time, oldest first: resolve the target point, ask the writer, and report the result.
 
 The operator repeats the request to the current writer until it reports success or failure. The volume records each
-backtrack, so a repeated request has no effect (decision 044). If there is no writer because replay has stopped or
-promotions fail, one of the instances that have failed in this way is asked instead. If the database had another major
-version at the target point, an upgrader pod performs the backtrack, and the first writer of that version reports
-completion.
+backtrack, so a repeated request has no effect (docs/design/backup.md#backtracks). If there is no writer because replay
+has stopped or promotions fail, one of the instances that have failed in this way is asked instead. If the database had
+another major version at the target point, an upgrader pod performs the backtrack, and the first writer of that version
+reports completion.
 """
 
 from collections.abc import Iterator

@@ -1,15 +1,19 @@
 """Compute the per-cluster gauges for `/metrics` that cannot be read from the DBCluster's status."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
+from borealis_engine.contract.certificates import CERTIFICATE_FILE
 from borealis_engine.contract.progress import Progress
 from borealis_engine.contract.status import Role
 
 from borealis_operator.api.autoscaling import MAX_READERS
 from borealis_operator.api.backtrack import COMPLETED, FAILED
-from borealis_operator.api.fields import Raw
+from borealis_operator.api.fields import Manifest, Raw
+from borealis_operator.api.live import read_secret
 from borealis_operator.api.names import INSTANCE
+from borealis_operator.api.tls.pem import read_certificates
 from borealis_operator.plan.assessment import Assessment
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.cache import list_caches
@@ -91,3 +95,9 @@ def _count_failed_backtracks(facts: Facts) -> int:
 
 def _has_reason(status: Raw, reasons: tuple[str, ...]) -> bool:
     return any(each.get("reason") in reasons for each in status.get("conditions") or ())
+
+
+def first_expiry(objects: Mapping[tuple[str, str], Manifest]) -> float | None:
+    """Return when the first certificate in the Secrets expires, in seconds since 1970; None if there is none."""
+    texts = (read_secret(live, CERTIFICATE_FILE) for (kind, _), live in objects.items() if kind == "Secret")
+    return min((each.ends for text in texts for each in read_certificates(text)), default=None)

@@ -1,4 +1,7 @@
-"""The only module that chooses the mode of a reconcile pass: serving, paused, stopping and so on (decision 125)."""
+"""The only module that chooses the mode of a reconcile pass: serving, paused, stopping and so on.
+
+See docs/design/operator.md#modes.
+"""
 
 from typing import Final
 

@@ -1,6 +1,8 @@
-"""The modes of a reconcile pass, such as serving, paused or shutting down (decision 125).
+"""The modes of a reconcile pass, such as serving, paused or shutting down.
 
 A mode determines which kinds of pods should run, and so which planning steps apply. `mode_choice` selects the mode.
+
+See docs/design/operator.md#modes.
 """
 
 from dataclasses import dataclass

@@ -1,7 +1,8 @@
 """Ask the writer to resynchronize the replicas from its own files, if their replay has stopped or diverged.
 
 This is a repair, so it does not wait for other operations. The exception is a running Backtrack, because both start a
-new branch of the log. The writer decides when to start, and ignores replicas on an abandoned branch (decision 107).
+new branch of the log. The writer decides when to start, and ignores replicas on an abandoned branch
+(docs/design/instances.md#resynchronization).
 """
 
 from collections.abc import Iterator

@@ -1,7 +1,9 @@
-"""Define one step of a reconcile pass (decision 125).
+"""Define one step of a reconcile pass.
 
 A step has a function that plans its actions, the kinds of pods that it needs, and a rule for when its pending work
 resumes a paused serverless cluster.
+
+See docs/design/operator.md#modes.
 """
 
 from collections.abc import Callable, Iterable, Iterator

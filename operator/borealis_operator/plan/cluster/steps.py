@@ -1,4 +1,4 @@
-"""The ordered steps of a reconcile pass, for all modes (decision 125).
+"""The ordered steps of a reconcile pass, for all modes.
 
 The order matters for safety: a promotion comes before the endpoint that points to the new writer, disruption budgets
 and certificates before pods, and a sealed configuration before instances. If a pass fails between two actions, the next
@@ -8,6 +8,8 @@ Invariant: a step runs in every mode that provides its prerequisites, and any st
 cluster. A new step therefore needs no entry anywhere else. By default, a step has pending work if it plans any action.
 It needs a `due` function only if that test is wrong: if it has work but can plan nothing without a writer, or if it
 plans actions that should not resume a paused cluster.
+
+See docs/design/operator.md#modes.
 """
 
 from collections.abc import Iterator

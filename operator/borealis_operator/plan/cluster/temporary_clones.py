@@ -1,9 +1,11 @@
-"""Delete temporary clones when they expire, or when they block an operation on their source (decision 156).
+"""Delete temporary clones when they expire, or when they block an operation on their source.
 
 The operator extends `status.expirationTime` while a clone is in use. Only the operator's clock sets that time, so a
 user's clock does not matter.
 
 Invariant: a clone that is in use does not expire, even if no operator has extended its time for a long while.
+
+See docs/design/undo.md#temporary-clones.
 """
 
 from collections.abc import Iterator

@@ -1,9 +1,11 @@
-"""Assign each instance its turn: whether, and in what order, it may start an election by itself (decision 094).
+"""Assign each instance its turn: whether, and in what order, it may start an election by itself.
 
 Invariant: turns are assigned only while a writer is serving. They are revoked before the operator deliberately leaves a
 cluster without a writer.
 
 A turn also confirms to a former writer that the writer endpoint has moved, so that it may admit clients as a reader.
+
+See docs/design/commit-and-failover.md#without-the-operator.
 """
 
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,9 @@
-"""Keep all instances and materializers of a cluster on one CPU architecture (decision 063).
+"""Keep all instances and materializers of a cluster on one CPU architecture.
 
 Pages are not portable: up to PostgreSQL 17, an index of pg_trgm that was written on amd64 gives wrong results on arm64.
 Storage nodes do not interpret pages, and run anywhere.
+
+See docs/design/operator-pods.md#cpu-architecture.
 """
 
 from collections import Counter

@@ -1,7 +1,9 @@
-"""Choose the instance that is promoted next after failures, and when (decision 119).
+"""Choose the instance that is promoted next after failures, and when.
 
 A failed promotion terminates the sessions of its reader, and what has killed one writer may kill the next. Retries
 therefore prefer instances that have already lost their sessions, so that the other readers keep serving.
+
+See docs/design/commit-and-failover.md#when-promotions-keep-failing.
 """
 
 from collections.abc import Sequence

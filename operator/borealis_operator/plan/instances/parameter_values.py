@@ -2,7 +2,7 @@
 
 A value that would drop a replication slot is *held*: the instances do not get it while the slot exists. A value that an
 instance refuses is replaced on that instance by the last accepted one, which `status.acceptedParameters` keeps
-(decision 122).
+(docs/design/postgresql.md#refused-and-held-values).
 """
 
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,10 +1,12 @@
-"""Plan renewals: rolling restarts that free the storage which long-running instances occupy (decision 130).
+"""Plan renewals: rolling restarts that free the storage which long-running instances occupy.
 
 An instance keeps the page image from which it started, and the pages that it has moved from its full disk to the
 storage nodes (spilled). After a restart, it reads its pages from a recent image, and both can be deleted.
 
 Invariant: a round restarts only the pods that existed when it was announced, and the next round is announced a day
 ahead. A pod is restarted sooner only if it nears its limit of spilled pages, or if these fill the volume.
+
+See docs/design/mysql.md#renewal.
 """
 
 from collections.abc import Iterator, Sequence

@@ -4,13 +4,15 @@ Condition `Ready` says whether the instance takes connections. Its reason names 
 one, since only the user can correct it.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from borealis_engine.contract.encryption import INACCESSIBLE, KeyState
 from borealis_engine.contract.status import InstanceStatus, Role
 
+from borealis_operator.api.fields import section
 from borealis_operator.api.pods.resources import has_resources
+from borealis_operator.plan.actions import Patch
 from borealis_operator.plan.conditions import Condition, condition, stamp_conditions, with_stall
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.copies import REPLAY_RUNNING
@@ -61,6 +63,23 @@ def _class_of_pod(facts: Facts, entitlement: Entitlement, pod: Pod | None) -> Ma
     if entitlement.size.resources is not None and has_resources(live, entitlement.size.resources):
         return {"dbInstanceClass": entitlement.size.name}
     return {} if "dbInstanceClass" in entitlement.instance.status else {"dbInstanceClass": ""}
+
+
+def orphan_instance_steps(raw: Mapping[str, Any], *, now: float) -> Iterator[Patch]:
+    """Write into the status of a live DBInstance that its cluster is missing, unless it is there already."""
+    meta = section(raw, "metadata")
+    status = section(raw, "status")
+    cluster = str(section(raw, "spec").get("clusterName"))
+    problem = f"spec.clusterName: there is no DBCluster {cluster!r} in namespace {meta['namespace']}"
+    fresh = [condition("Ready", False, "ClusterMissing", f"{problem}; create it, or delete this DBInstance")]
+    generation = int(meta.get("generation", 1))
+    before = status.get("conditions") or ()
+    after = {
+        "status": WAITING,
+        "conditions": stamp_conditions(fresh, before, generation=generation, now=rfc3339(now)),
+    }
+    if {key: status.get(key) for key in after} != after:
+        yield Patch(kind="DBInstance", name=meta["name"], body={"status": after}, status=True)
 
 
 def _ready_condition(entitlement: Entitlement, pod: Pod | None) -> Condition:

@@ -6,9 +6,11 @@ A user's DBInstance with an invalid spec gets no pod, and blocks nothing else.
 import hmac
 from collections.abc import Iterator
 
+from borealis_engine.contract.status import Role
 from borealis_engine.contract.volume import VolumeConfig
 
 from borealis_operator.api.cluster import Cluster
+from borealis_operator.api.fields import section
 from borealis_operator.api.instance import Instance
 from borealis_operator.api.names import (
     ANNOTATION_EVICTABLE,
@@ -30,12 +32,12 @@ from borealis_operator.plan.instances.pod_replacement import plan_replacement, p
 from borealis_operator.plan.instances.quota import Entitlement
 from borealis_operator.plan.instances.rollout import rollout_steps
 from borealis_operator.plan.instances.settings import withhold_secrets
-from borealis_operator.plan.instances.source_key import source_key_steps
 from borealis_operator.plan.lifecycle.agenda import Removed
 from borealis_operator.plan.lifecycle.only_copy import find_only_copy
 from borealis_operator.plan.lifecycle.stranded import find_resyncing, may_be_resyncing
 from borealis_operator.plan.storage.zones import is_stand_in
 from borealis_operator.render.clients import equip_pod
+from borealis_operator.render.keys import ANNOTATION_SOURCE_KEY, describe_source_key
 from borealis_operator.render.metadata import owner_reference
 from borealis_operator.render.objects import render_instance
 from borealis_operator.render.placement import PodPosition
@@ -53,7 +55,7 @@ def instance_steps(a: InstancesAssessment) -> Iterator[Action]:
     yield from _keep_instances(a)
     if config.regions and not config.regions.seeded:
         return  # no server could start
-    pods = list(source_key_steps(a.facts)) or list(_keep_pods(a, config))
+    pods = list(_replace_for_source_key(a.facts)) or list(_keep_pods(a, config))
     yield from pods or rollout_steps(a.facts, a.restarts)
     yield from _label_roles(a.facts)
 
@@ -75,6 +77,21 @@ def _adopt(cluster: Cluster, instance: Instance) -> Patch:
     owners = [*instance.owners, owner_reference(cluster) | {"controller": free}]
     metadata = {"labels": {LABEL_CLUSTER: cluster.name}, "ownerReferences": owners, "resourceVersion": instance.version}
     return Patch(kind="DBInstance", name=instance.name, body={"metadata": metadata})
+
+
+def _replace_for_source_key(facts: Facts) -> Iterator[Action]:
+    """Delete a restoring cluster's instance pods that were created with an outdated `spec.source.kmsKeyId`.
+
+    Nothing is deleted once the cluster has a writer, because the source's KMS key is then no longer needed.
+    """
+    origin = facts.cluster.spec.origin
+    if origin is None or any(pod.plays(Role.WRITER) for pod in facts.instance_pods):
+        return
+    for pod in facts.instance_pods:
+        has = section(facts.live("Pod", pod.name) or {}, "metadata", "annotations").get(ANNOTATION_SOURCE_KEY, "")
+        if has != describe_source_key(origin.kms_key) and not pod.terminating:
+            yield Announce(reason="InstanceReplaced", message=f"{pod.name} is deleted: the source's key has changed")
+            yield Delete(kind="Pod", name=pod.name, uid=pod.uid)
 
 
 def _keep_pods(a: InstancesAssessment, config: VolumeConfig) -> Iterator[Action]:

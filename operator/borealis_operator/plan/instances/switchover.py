@@ -1,7 +1,7 @@
 """Decide whether to switch over now, and to which reader: on request, for a rollout, or on the writer's deletion.
 
 These decisions only keep the interruption short. The storage nodes elect and fence as in any failover, so a wrong
-decision loses no commit (decision 089).
+decision loses no commit (docs/design/commit-and-failover.md#switchover).
 """
 
 from collections.abc import Collection, Sequence

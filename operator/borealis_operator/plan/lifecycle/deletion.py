@@ -7,7 +7,7 @@ the removal of the disks begins. From then on, no pass creates anything.
 
 With `kubectl delete --cascade=foreground`, Kubernetes would not wait for any of this, so the Helm chart's admission
 policy rejects such a deletion based on `status.clones`, `status.snapshots` and `spec.backup`. The status lists a clone
-before it borrows pages, and a Snapshot before it becomes available (decision 070).
+before it borrows pages, and a Snapshot before it becomes available (docs/design/backup.md#deletion).
 """
 
 from collections.abc import Iterator, Sequence

@@ -1,10 +1,12 @@
-"""Decide whether other regions still need a cluster that is being deleted (decision 101).
+"""Decide whether other regions still need a cluster that is being deleted.
 
 A deleted primary keeps running until each secondary has its whole log. Every region announces its own deletion to its
 peers, so that a later deletion of the primary does not wait for that region.
 
 Invariant: a secondary with a backup makes that announcement only once it has replicated the commits from before its
 deletion, or all commits if the primary is being deleted too. Its backup may be the database's only backup.
+
+See docs/design/operator.md#concurrent-operations.
 """
 
 from collections.abc import Iterator

@@ -1,4 +1,7 @@
-"""Find out whether promotions or new writers keep failing (decision 119)."""
+"""Find out whether promotions or new writers keep failing.
+
+See docs/design/commit-and-failover.md#when-promotions-keep-failing.
+"""
 
 from dataclasses import dataclass
 from typing import Final

@@ -3,7 +3,7 @@
 This module also coordinates the cut-over, in which the writer stops and the upgrader takes over the volume.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import replace
 
 from borealis_engine.contract.dbcluster.upgrade import CHECK, UPGRADE, UpgradeStep
@@ -47,7 +47,7 @@ def upgrader_steps(a: InstancesAssessment) -> Iterator[Action]:
     if assignment:
         yield from _ask_drain_rehearsal(facts, assignment)
     leading = find_leading_upgrader(facts)
-    present = facts.upgraders
+    present = list(facts.upgraders)
     kept = leading or (assignment.pod if assignment and assignment.pod and not _is_lost(a, assignment.pod) else None)
     yield from (Delete(kind="Pod", name=pod.name, uid=pod.uid) for pod in present if pod is not kept)
     if assignment and config and kept is None:
@@ -99,7 +99,7 @@ def _is_lost(a: InstancesAssessment, pod: Pod) -> bool:
     )
 
 
-def _render(facts: Facts, config: VolumeConfig, assignment: Assignment, *, lost: Sequence[Pod]) -> dict[str, object]:
+def _render(facts: Facts, config: VolumeConfig, assignment: Assignment, *, lost: list[Pod]) -> dict[str, object]:
     """Render the upgrader pod for the task in `assignment`, avoiding the nodes on which the `lost` pods have failed.
 
     It is placed where the first instance of the new version will be, so that this instance may find the new container

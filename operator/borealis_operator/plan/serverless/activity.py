@@ -1,7 +1,9 @@
-"""Decide what keeps a serverless cluster from pausing, or resumes it (decision 117).
+"""Decide what keeps a serverless cluster from pausing, or resumes it.
 
 Invariant: any pending work takes priority over pausing. The same work keeps a cluster active and resumes a paused one,
 so no operation or step needs to know about pauses.
+
+See docs/design/instances.md#pause-and-resume.
 """
 
 from collections.abc import Iterable, Iterator

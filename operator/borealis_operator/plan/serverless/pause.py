@@ -1,9 +1,11 @@
-"""Decide how far to pause a serverless cluster whose idle writer has paused (decision 117).
+"""Decide how far to pause a serverless cluster whose idle writer has paused.
 
 The condition `Paused` records the current step.
 
 Invariants: the endpoints stay unchanged, so a client reaches an agent in every step. No storage node stops while a
 server or a clone needs it. There is no failover unless the paused writer is lost or has given up.
+
+See docs/design/instances.md#pause-and-resume.
 """
 
 from collections.abc import Iterator

@@ -1,7 +1,10 @@
-"""Decide which pods a stop or a deletion still needs (decisions 070, 090 and 101).
+"""Decide which pods a stop or a deletion still needs.
 
 Invariants: no storage node stops, and no disk is deleted, before the status says that the backup has every commit.
 Storage nodes run for as long as a clone reads them.
+
+See docs/design/backup.md#deletion and docs/design/operator-pods.md#maintenance and
+docs/design/operator.md#concurrent-operations.
 """
 
 from borealis_engine.contract.operations import Operation

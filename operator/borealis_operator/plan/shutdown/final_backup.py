@@ -1,4 +1,7 @@
-"""Finish the backup of a cluster that is stopped or deleted, and report what is missing (decision 070)."""
+"""Finish the backup of a cluster that is stopped or deleted, and report what is missing.
+
+See docs/design/backup.md#deletion.
+"""
 
 from collections.abc import Iterator
 

@@ -1,4 +1,7 @@
-"""Report on a cluster that is being stopped or deleted. The conditions record the step (decisions 070 and 090)."""
+"""Report on a cluster that is being stopped or deleted. The conditions record the step.
+
+See docs/design/backup.md#deletion and docs/design/operator-pods.md#maintenance.
+"""
 
 from collections.abc import Iterator
 from typing import Any, Final

@@ -1,7 +1,9 @@
-"""Make Snapshots by `spec.backup.snapshotSchedule`, and delete the oldest of them (decision 048).
+"""Make Snapshots by `spec.backup.snapshotSchedule`, and delete the oldest of them.
 
 Invariants: an old Snapshot is deleted only after a newer one has reached the object store. An unavailable store does
 not fill the disks: no Snapshot is created meanwhile, and one that does not reach the store in time is deleted.
+
+See docs/design/backup.md#holds.
 """
 
 from collections.abc import Iterator

@@ -1,9 +1,11 @@
-"""Record in each Snapshot's status whether the backup stores it, and where (decision 048).
+"""Record in each Snapshot's status whether the backup stores it, and where.
 
 Invariant: a Snapshot stops blocking its cluster's deletion, or releases its pin on the volume, only in the same write
 that records its backup location. That write follows a materializer's report that the Snapshot's hold, page image and
 log are in the object store. A Snapshot that exists only in the store is restorable only while condition `Stored` is
 True.
+
+See docs/design/backup.md#holds.
 """
 
 from collections.abc import Iterable, Iterator

@@ -6,8 +6,9 @@ promised no later epoch. This proves that there is no newer writer, which would 
 a secondary region, the gateway is asked instead of the writer.
 
 The LSN is first written into the Snapshot's status, from which `plan.storage.pins` derives a pin in the volume
-configuration. The Snapshot is available once four members know the pin and none has dropped the data for it; decision
-036 says why that is enough. A reader or the materializer must also have replayed the log up to the LSN.
+configuration. The Snapshot is available once four members know the pin and none has dropped the data for it;
+docs/design/images.md#retention says why that is enough. A reader or the materializer must also have replayed the log up
+to the LSN.
 """
 
 from collections.abc import Iterator, Sequence

@@ -1,10 +1,12 @@
-"""Choose the key ring to store in an encrypted volume's configuration (decision 082).
+"""Choose the key ring to store in an encrypted volume's configuration.
 
 A key ring is the volume's set of data keys, encrypted under the KMS key. Agents propose rings to the operator in their
 statuses.
 
 Invariant: a volume has one set of data keys in its life. The first ring enters the configuration by compare-and-swap,
 before any agent uses it, and a later one must have the same data keys. The operator never sees the keys in plaintext.
+
+See docs/design/security.md#the-key-ring.
 """
 
 from collections.abc import Iterable

@@ -1,4 +1,7 @@
-"""Choose the volume's feature level, which decides the storage formats that its pods may write (decision 136)."""
+"""Choose the volume's feature level, which decides the storage formats that its pods may write.
+
+See docs/design/images.md#shards.
+"""
 
 from borealis_engine.contract.names import PROTOCOL
 from borealis_engine.contract.versions import RELEASE_LEVELS

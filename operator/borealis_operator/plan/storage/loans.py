@@ -1,8 +1,10 @@
-"""Track the source volumes that a clone reads, and the page images that a source retains for clones (decision 045).
+"""Track the source volumes that a clone reads, and the page images that a source retains for clones.
 
 Invariant: a source never releases such an image (a loan) merely because a pod is unreachable. A clone stops using its
 sources once all of its storage nodes report that they have copied every borrowed blob. The source releases the page
 images once the clone's status shows this, or the clone is deleted.
+
+See docs/design/backup.md#clones.
 """
 
 from dataclasses import replace
@@ -27,7 +29,7 @@ def wanted_loans(facts: Facts, config: VolumeConfig) -> tuple[LentImage, ...]:
     needy = {clone.uid for clone in facts.clones}
     loans = {loan for loan in config.loans if loan.clone in needy}
     loans |= snapshot_loans(facts, config)
-    # Only the written status protects a clone from a deletion in the foreground (decision 070).
+    # Only the written status protects a clone from a deletion in the foreground (docs/design/backup.md#deletion).
     protected = [clone for clone in facts.own_clones if clone.name in facts.cluster.status.clones]
     if not find_older(facts.storage_pods, Level.TIME_TRAVEL):
         loans |= {LentImage(clone=clone.uid, image=image) for clone in protected for image in clone.images}
@@ -61,7 +63,7 @@ def wanted_origins(facts: Facts, config: VolumeConfig) -> tuple[OriginVolume, ..
 
 
 def wanted_origin_backup(facts: Facts, config: VolumeConfig) -> OriginBackup | None:
-    """Return the backup from which this restored volume still reads pages on demand; None if none (decision 054)."""
+    """Return the backup from which this restored volume still reads pages on demand; None if none."""
     known = config.origin_backup
     origin = facts.cluster.spec.origin
     if known is not None:

@@ -1,10 +1,12 @@
-"""Create a page image for each Snapshot, so that the volume need not retain the Snapshot's log (decision 137).
+"""Create a page image for each Snapshot, so that the volume need not retain the Snapshot's log.
 
 The volume configuration asks the materializer for one image at a time, and then lists that image as retained for the
 Snapshot (a loan). Once the storage nodes confirm this, the image is recorded in `status.image`, and the pin that
 retained the log is removed.
 
 Invariant: a Snapshot keeps its pin until every storage node has the image with its blobs, and knows to retain it.
+
+See docs/design/backup.md#snapshot-images.
 """
 
 from collections.abc import Iterator

@@ -31,9 +31,7 @@ def stocked(stage: Stage) -> Stage:
     put(stage, "DBCluster", "main", spec={}, status={"epoch": 2, "engineVersion": "15"})
     put(stage, "ConfigMap", "main-volume", data={"volume": MAIN.to_json()})
     put(stage, "Secret", "main-tls-guest", data={})
-    put(
-        stage, "Snapshot", "before", spec={"clusterName": "main"}, status={"status": "available", "lsn": LSN}
-    )  # fmt: skip
+    put(stage, "Snapshot", "before", spec={"clusterName": "main"}, status={"status": "available", "lsn": LSN})
     return stage
 
 

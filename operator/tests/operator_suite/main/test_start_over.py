@@ -36,8 +36,12 @@ asyncio.run(main())
 def test_a_lost_lease_starts_the_same_process_over() -> None:
     done = subprocess.run(
         [sys.executable, "-c", LIVES],
-        capture_output=True, text=True, timeout=60, check=False, env=dict(os.environ) | {"LIVED": ""},
-    )  # fmt: skip
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
+        env=dict(os.environ) | {"LIVED": ""},
+    )
     assert done.returncode == 0, done.stderr
     first, second = done.stdout.split()
     assert first == second

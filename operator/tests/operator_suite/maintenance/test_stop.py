@@ -62,8 +62,11 @@ async def test_only_what_needs_pods_goes_and_comes_back(stage: Stage, engine: st
     assert ([stage.named(kind) for kind in STAYING], [stage.named(kind) for kind in GOING]) == (staying, [[], [], []])
     assert (deleted(stage)[-6:], stage.addresses(KEY.name), stage.addresses(f"{KEY.name}-ro")) == (ALL, [], [])
     assert {kind: each["reason"] for kind, each in told(stage).items()} == {
-        "Ready": "Stopped", "Stopped": "Stopped", "CertificatesReady": "Renewing", "Reconciled": "Done",
-    }  # fmt: skip
+        "Ready": "Stopped",
+        "Stopped": "Stopped",
+        "CertificatesReady": "Renewing",
+        "Reconciled": "Done",
+    }
     assert {(node["state"], node["message"]) for node in stage.status["storageNodes"]} == {("stopped", "")}
     assert {status_of(stage, "DBInstance", name)["status"] for name in stage.named("DBInstance")} == {"stopped"}
     live = stage.kube.objects["DBCluster", KEY.namespace, KEY.name]

@@ -1,1 +1,4 @@
-"""Databases and DatabaseRoles (decision 121): `assessment` evaluates each object, and `steps` acts on the result."""
+"""Databases and DatabaseRoles: `assessment` evaluates each object, and `steps` acts on the result.
+
+See docs/design/operator.md#declared-roles.
+"""

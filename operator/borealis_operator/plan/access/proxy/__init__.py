@@ -1,1 +1,4 @@
-"""Plan the proxy of a PostgreSQL cluster: its settings, its pods and its status (decision 093)."""
+"""Plan the proxy of a PostgreSQL cluster: its settings, its pods and its status.
+
+See docs/design/postgresql.md#the-proxy.
+"""

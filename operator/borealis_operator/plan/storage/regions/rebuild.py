@@ -1,8 +1,10 @@
-"""Rebuild the volume of a secondary that can no longer follow the primary's log (decision 100).
+"""Rebuild the volume of a secondary that can no longer follow the primary's log.
 
 Invariant: a rebuild loses no data. It waits until the commits that only this region has are in a Snapshot, every
 Snapshot has its own page image or is in the backup, and no clone reads the volume. It starts only while the primary is
 reachable.
+
+See docs/design/regions.md#regions.
 """
 
 import itertools
@@ -128,7 +130,7 @@ def _find_storing(facts: Facts, known: GlobalConfig) -> str:
     """Return the name of a Snapshot that is still being copied to the backup, and so delays a volume rebuild; or "".
 
     The wait only saves space in the object store. A Snapshot that is not in the backup before the rebuild gets a full
-    copy of its pages there afterwards (decision 104).
+    copy of its pages there afterwards (docs/design/backup.md#earlier-histories).
     """
     backups = (status.backup for pod in facts.materializer_pods if (status := pod.instance_status))
     if facts.cluster.spec.backup is None or any(backup and backup.trouble for backup in backups):

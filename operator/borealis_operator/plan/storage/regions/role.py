@@ -1,9 +1,11 @@
-"""Maintain the cluster's role in a global database, as stored in the volume configuration (decision 100).
+"""Maintain the cluster's role in a global database, as stored in the volume configuration.
 
 Invariant: the role is never removed from the configuration, so omitting `spec.global` from a manifest cannot make a
 secondary writable. A role change, a rebuild and the end of a region switchover each increment the configuration's
 generation. A ConfigMap restored from before another region became the primary is thus recognized as outdated, and
 cannot make this region cancel the switchover and resume writing.
+
+See docs/design/regions.md#regions.
 """
 
 from dataclasses import dataclass, replace
