@@ -13,7 +13,7 @@ LOCKS: Final = "locks that open transactions hold (see `borealis sessions`)"
 OTHER_RESTORE: Final = "another restore of this database (see `borealis sessions`)"
 
 
-def keep_trying(attempt: Callable[[], object], what: str, show: Callable[[str], None]) -> None:
+def retry_while_blocked(attempt: Callable[[], object], what: str, show: Callable[[str], None]) -> None:
     """Retry `attempt` with backoff until it returns true, showing "waiting for <what>". Raise TimedOut eventually."""
     deadline = time.monotonic() + TIMEOUT_S
     pause = FIRST_PAUSE_S

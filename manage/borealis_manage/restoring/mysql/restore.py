@@ -19,7 +19,7 @@ from borealis_manage.restoring.mysql.catalog import list_databases, list_relatio
 from borealis_manage.restoring.mysql.copies import compare_copy
 from borealis_manage.restoring.mysql.databases import complete_database, find_published, publish_database
 from borealis_manage.restoring.mysql.staging import StagedTables, drop_staged
-from borealis_manage.restoring.retries import OTHER_RESTORE, keep_trying
+from borealis_manage.restoring.retries import OTHER_RESTORE, retry_while_blocked
 from borealis_manage.restoring.selection import describe_selection, require_other_name
 from borealis_manage.restoring.values import RestoredTable, RestoreRequest, RestoreResult, WriterAddress
 
@@ -47,7 +47,7 @@ def restore(
         require_other_name(request, paths)
         database = paths[0][0]
         staging = names.name_staging(database)
-        keep_trying(lambda: _lock(target, staging, 0), OTHER_RESTORE, show)
+        retry_while_blocked(lambda: _lock(target, staging, 0), OTHER_RESTORE, show)
         staged = StagedTables(
             clone=clone,
             past=past,

@@ -19,7 +19,7 @@ from borealis_manage.importing.mysql.table_text import read_exact_definition
 from borealis_manage.restoring.mysql import catalog
 from borealis_manage.restoring.mysql.rows import copy_rows
 from borealis_manage.restoring.names import TablePath, name_copy
-from borealis_manage.restoring.retries import LOCKS, keep_trying
+from borealis_manage.restoring.retries import LOCKS, retry_while_blocked
 
 _LOCK_ERRORS: Final = (1205, 1213)  # a timeout, a deadlock
 _NO_DEFINER: Final = "1449"
@@ -38,7 +38,7 @@ def run_briefly(target: ImportSession, statement: str, show: Callable[[str], Non
             return False
         return True
 
-    keep_trying(attempt, LOCKS, show)
+    retry_while_blocked(attempt, LOCKS, show)
 
 
 def rename_tables(

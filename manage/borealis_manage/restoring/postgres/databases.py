@@ -22,7 +22,7 @@ from borealis_manage.restoring.postgres.large_objects import restore_large_objec
 from borealis_manage.restoring.postgres.loader import ObjectLoader
 from borealis_manage.restoring.postgres.sessions import borrowing, enter
 from borealis_manage.restoring.postgres.toc import QUOTED, DumpedObject
-from borealis_manage.restoring.retries import keep_trying
+from borealis_manage.restoring.retries import retry_while_blocked
 from borealis_manage.restoring.values import RestoreRequest, RestoreResult
 
 BATCH: Final = 30  # steps in one transaction: each keeps locks, and PostgreSQL caches 64 subtransactions
@@ -81,7 +81,9 @@ class DatabaseRestore:
                 session.execute(render("alter database {} owner to {}", self.staging, owner))
             if not empty:
                 self._fill_staging()
-            keep_trying(lambda: self._publish(owner, empty), f"the sessions in {self.staging} to end", self.home.show)
+            retry_while_blocked(
+                lambda: self._publish(owner, empty), f"the sessions in {self.staging} to end", self.home.show
+            )
         finally:
             if not session.broken:
                 drop_staging(session, self.staging)
@@ -101,7 +103,7 @@ class DatabaseRestore:
             needed = {each.name for each in self.content if each.kind == "EXTENSION"}.intersection(extensions)
             awaited = f"the writer to create {', '.join(sorted(needed))} (see condition ExtensionsReady)"
             present = "select extname from pg_extension"
-            keep_trying(lambda: needed.issubset(column(target, present)), awaited, self.home.show)
+            retry_while_blocked(lambda: needed.issubset(column(target, present)), awaited, self.home.show)
             loader = self._open_loader(target)
             [former], [locale] = (column(session, _LOCALE) for session in (loader.past, target))
             if former != locale:

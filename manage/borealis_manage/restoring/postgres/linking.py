@@ -14,7 +14,7 @@ from borealis_manage.importing.postgres.servers import column
 from borealis_manage.restoring.postgres.loader import ObjectLoader
 from borealis_manage.restoring.postgres.sessions import try_statements
 from borealis_manage.restoring.postgres.toc import DumpedObject
-from borealis_manage.restoring.retries import LOCKS, keep_trying
+from borealis_manage.restoring.retries import LOCKS, retry_while_blocked
 
 # Autovacuum yields its lock after deadlock_timeout. In a deadlock, this session is aborted before the application's
 _SHORT_TIMEOUTS: Final = "set local lock_timeout = '500ms'; set local deadlock_timeout = '100ms'"
@@ -89,4 +89,4 @@ def _create_briefly(loader: ObjectLoader, entries: Sequence[DumpedObject]) -> No
             return False
         return True
 
-    keep_trying(attempt, LOCKS, loader.show)
+    retry_while_blocked(attempt, LOCKS, loader.show)

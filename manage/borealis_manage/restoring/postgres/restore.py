@@ -11,7 +11,7 @@ from borealis_manage.restoring.postgres.clone import PastServer
 from borealis_manage.restoring.postgres.databases import drop_staging, restore_database
 from borealis_manage.restoring.postgres.sessions import enter
 from borealis_manage.restoring.postgres.tables import restore_tables
-from borealis_manage.restoring.retries import OTHER_RESTORE, keep_trying
+from borealis_manage.restoring.retries import OTHER_RESTORE, retry_while_blocked
 from borealis_manage.restoring.selection import require_other_name
 from borealis_manage.restoring.values import RestoreRequest, RestoreResult, WriterAddress
 
@@ -52,7 +52,7 @@ def restore(past: Database, live: Database, request: RestoreRequest, show: Calla
         database = paths[0][0]
         staging = name_staging(database)
         lock = "select 1 where pg_try_advisory_lock(hashtextextended(%s, 0))"
-        keep_trying(lambda: column(home, lock, staging), OTHER_RESTORE, show)
+        retry_while_blocked(lambda: column(home, lock, staging), OTHER_RESTORE, show)
         drop_staging(home, staging)
         if not request.tables:
             return restore_database(clone, live, home, request, show)

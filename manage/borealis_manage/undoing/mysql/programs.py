@@ -15,7 +15,7 @@ from borealis_manage.importing.mysql.servers import SETTINGS, ImportSession, Sta
 from borealis_manage.importing.mysql.sql_text import hide_quoted, rewrite
 from borealis_manage.restoring.mysql.catalog import list_relations
 from borealis_manage.restoring.mysql.staging import run_briefly
-from borealis_manage.restoring.retries import LOCKS, keep_trying
+from borealis_manage.restoring.retries import LOCKS, retry_while_blocked
 from borealis_manage.undoing.mysql.past import TableName
 from borealis_manage.undoing.values import ObjectAction, PlannedObject
 
@@ -114,7 +114,7 @@ def create_briefly(session: ImportSession, definition: Definition, show: Callabl
                 session.run(f"{SETTINGS}; use {UNDO_STAGING}")
         return True
 
-    keep_trying(attempt, LOCKS, show)
+    retry_while_blocked(attempt, LOCKS, show)
 
 
 class ProgramReverter:

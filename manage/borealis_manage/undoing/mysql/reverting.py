@@ -13,7 +13,7 @@ from borealis_manage.importing.mysql.servers import ImportSession, StatementRefu
 from borealis_manage.restoring.mysql import catalog
 from borealis_manage.restoring.mysql.catalog import ForeignKey
 from borealis_manage.restoring.names import TablePath
-from borealis_manage.restoring.retries import LOCKS, keep_trying
+from borealis_manage.restoring.retries import LOCKS, retry_while_blocked
 from borealis_manage.undoing.change_file import ChangeFile
 from borealis_manage.undoing.conflicts import CHANGE, ConflictSearch, select_stale
 from borealis_manage.undoing.mysql import records, staging
@@ -129,7 +129,7 @@ class MysqlReverter:
             self._session.run("rollback")
             return False
 
-        keep_trying(attempt, LOCKS, self._show)
+        retry_while_blocked(attempt, LOCKS, self._show)
 
     def _attempt_exempted(self, offered: Sequence[int], sides: Mapping[str, str]) -> Reversal:
         """Only an attempt shows which triggers would fire. Their DDL commits, so another attempt follows it."""

@@ -17,7 +17,7 @@ from borealis_manage.importing.mysql.servers import ImportSession, StatementRefu
 from borealis_manage.importing.mysql.sql_text import hide_quoted
 from borealis_manage.restoring.mysql.catalog import list_relations
 from borealis_manage.restoring.mysql.staging import run_briefly
-from borealis_manage.restoring.retries import LOCKS, keep_trying
+from borealis_manage.restoring.retries import LOCKS, retry_while_blocked
 from borealis_manage.undoing.mysql.journal import REMAINDER, UndoJournal, locking
 from borealis_manage.undoing.mysql.past import TableName
 from borealis_manage.undoing.mysql.programs import BUSY
@@ -147,7 +147,7 @@ class TriggerSwapper:
                     self._journal.reset_session()
             return True
 
-        keep_trying(attempt, LOCKS, self._show)
+        retry_while_blocked(attempt, LOCKS, self._show)
 
 
 def _list_locks(path: TableName) -> list[str]:

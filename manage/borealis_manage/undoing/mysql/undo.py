@@ -10,7 +10,7 @@ from borealis_engine.contract.tracing import LoggedTransaction
 from borealis_engine.contract.transactions import UNDO_SCHEMA
 
 from borealis_manage.importing.mysql.servers import ImportSession, MysqlServer
-from borealis_manage.restoring.retries import keep_trying
+from borealis_manage.restoring.retries import retry_while_blocked
 from borealis_manage.undoing.change_file import ChangeFile, ImageSide
 from borealis_manage.undoing.mysql.definitions import DdlReverter, complete_remainder
 from borealis_manage.undoing.mysql.exemption import TriggerExemption
@@ -52,7 +52,9 @@ class MysqlUndo:
         """Open the journal. With `applies`, exclude other undos, and complete the DDL of an interrupted one."""
         session = self._session
         if applies:
-            keep_trying(lambda: session.column(f"select get_lock('{UNDO_SCHEMA}', 0)") == ["1"], OTHER_UNDO, self._show)
+            retry_while_blocked(
+                lambda: session.column(f"select get_lock('{UNDO_SCHEMA}', 0)") == ["1"], OTHER_UNDO, self._show
+            )
         self._journal = UndoJournal(session, [identify(each) for each in transactions], self._show)
         if applies:
             self.notes += complete_remainder(session, self._journal, self._show)

@@ -13,7 +13,7 @@ import psycopg
 from borealis_manage.errors import NotExact
 from borealis_manage.importing.postgres.servers import Session, column
 from borealis_manage.restoring.postgres.sessions import Memberships, explain_refusal
-from borealis_manage.restoring.retries import LOCKS, keep_trying
+from borealis_manage.restoring.retries import LOCKS, retry_while_blocked
 from borealis_manage.undoing.change_file import ChangeFile
 from borealis_manage.undoing.conflicts import (
     CHANGE,
@@ -93,19 +93,19 @@ class PostgresReverter:
         """Find the conflicts, and write if the request allows that. `offered` are candidates for samples."""
         session = self._session
         session.execute(_SETTINGS)
-        self._keep_trying(self._definitions.create_early)
+        self._retry_in_savepoint(self._definitions.create_early)
         restarted = ((catalog.read_sequence(session, oid), value) for oid, value in self._past.restarted)
         self._restarted = [(each, value) for each, value in restarted if each]
         self._borrow(each.owner for each, _ in self._restarted)
         self._stage(file)
-        self._keep_trying(partial(self._attempt, offered))
+        self._retry_in_savepoint(partial(self._attempt, offered))
         for statement in self._revocations:
             session.execute(statement)
         self._memberships.revoke_all()
         self.notes += (*self._past.parents.notes, *self._definitions.list_notes())
         return self._reversal
 
-    def _keep_trying(self, step: Callable[[], None]) -> None:
+    def _retry_in_savepoint(self, step: Callable[[], None]) -> None:
         """Run a step in a savepoint, and again if it has waited for a lock, or if another transaction has spoilt it."""
         races = count(1)
 
@@ -123,7 +123,7 @@ class PostgresReverter:
                 return False
             return True
 
-        keep_trying(attempt, LOCKS, self._show)
+        retry_while_blocked(attempt, LOCKS, self._show)
 
     def _stage(self, file: ChangeFile) -> None:
         session = self._session
@@ -147,7 +147,7 @@ class PostgresReverter:
                 self._unique.append(key)
                 if not is_immediate:  # only a trigger would check it against concurrent transactions
                     self._exclusive.add(table.relation.source)
-        self._keep_trying(partial(self._find_references, below))
+        self._retry_in_savepoint(partial(self._find_references, below))
         for relation in self._relations:
             self._gain_access(relation)
         self._definitions.stage_columns(self._open_relation)

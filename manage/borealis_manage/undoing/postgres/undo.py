@@ -13,7 +13,7 @@ from borealis_manage.errors import InvalidArgument, NotExact
 from borealis_manage.importing.importer import name_some
 from borealis_manage.importing.postgres.servers import Database, Session, column
 from borealis_manage.restoring.postgres.sessions import enter, explain_refusal
-from borealis_manage.restoring.retries import keep_trying
+from borealis_manage.restoring.retries import retry_while_blocked
 from borealis_manage.undoing.change_file import ChangeFile
 from borealis_manage.undoing.postgres.ddl.old_values import OldValues
 from borealis_manage.undoing.postgres.ddl.reading import DefinitionReader
@@ -53,7 +53,7 @@ class PostgresUndo:
         """Connect to the database of the transactions. With `applies`, exclude other undos there."""
         self._session = self._enter_database(transactions)
         if applies:
-            keep_trying(lambda: column(self._session, _LOCK), OTHER_UNDO, self._show)
+            retry_while_blocked(lambda: column(self._session, _LOCK), OTHER_UNDO, self._show)
 
     def read_changes(self, tracer: TracerClient, transactions: Sequence[LoggedTransaction], file: ChangeFile) -> None:
         """Read the rows and the definitions from the private server."""
