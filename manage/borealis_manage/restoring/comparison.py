@@ -112,10 +112,10 @@ class Comparison:
         return self.dialect.digest.format(", ".join(map(self.dialect.digested.format, values)))
 
 
-def count_rows(pair: Comparison, copy: str, ask: Callable[[str], Sequence[object]]) -> Comparison:
+def count_rows(pair: Comparison, copy: str, ask: Callable[[str], Sequence[int]]) -> Comparison:
     """Count the rows that are missing, changed and new in the live table, compared with its restored copy.
 
-    `copy` is the current name of the restored table. `ask` runs a query and returns its only row.
+    `copy` is the current name of the restored table. `ask` runs a query and returns its only row, with 0 for NULL.
     """
     pair = _count_losses(pair, copy, ask)
     live = f"{pair.only}{pair.live}"
@@ -133,19 +133,19 @@ def count_rows(pair: Comparison, copy: str, ask: Callable[[str], Sequence[object
                     UNION ALL SELECT {pair.render_digest(of_copy=False)}, 0 FROM {live} t
                 ) sides GROUP BY digest
             ) digests"""
-    past, present, matched, changed = (int(str(each or 0)) for each in ask(query))
+    past, present, matched, changed = ask(query)
     new = None if pair.is_partial else present - matched
     counted = replace(pair.table, missing=past - matched, changed=changed, new=new)
     return replace(pair, table=counted)
 
 
-def _count_losses(pair: Comparison, copy: str, ask: Callable[[str], Sequence[object]]) -> Comparison:
+def _count_losses(pair: Comparison, copy: str, ask: Callable[[str], Sequence[int]]) -> Comparison:
     """Find the columns whose present type alters old values. Converted to that type, they would seem unchanged."""
     columns = [each for each in pair.stored if each.loses]
     if not columns:
         return pair
     counts = ", ".join(f"COUNT(CASE WHEN {each.loses} THEN 1 END)" for each in columns)
-    losses = zip(columns, (int(str(each)) for each in ask(f"SELECT {counts} FROM {copy} c")), strict=True)
+    losses = zip(columns, ask(f"SELECT {counts} FROM {copy} c"), strict=True)
     return replace(pair, narrowed=[(column, count) for column, count in losses if count])
 
 

@@ -64,11 +64,16 @@ class Region:
         writes = primary == asked["region"] and "switchingTo" not in more
         peers = [each["region"] for each in asked.get("peers", ())]
         known = {
-            "region": asked["region"], "primary": primary, "term": term, "switchingTo": None,
-            "role": "primary" if writes else "secondary", "state": "primary" if writes else "following",
-            "address": f"{self.name}:7403", "certificate": self.certificate,
+            "region": asked["region"],
+            "primary": primary,
+            "term": term,
+            "switchingTo": None,
+            "role": "primary" if writes else "secondary",
+            "state": "primary" if writes else "following",
+            "address": f"{self.name}:7403",
+            "certificate": self.certificate,
             "peers": [{"region": each, "state": "primary" if each == primary else "following"} for each in peers],
-        }  # fmt: skip
+        }
         status = {"global": known | more, "writer": "one-abcde" if writes else "", "conditions": [READY | SINCE]}
         status |= {"observedGeneration": live["metadata"]["generation"], "readerEndpoint": "shop-ro", "port": 5432}
         self.home.report("DBCluster", "shop", status="available", **status)

@@ -155,12 +155,15 @@ def test_nothing_that_is_made_before_the_rows_hinders_them(pair):
 
 def test_no_timeout_of_the_database_ends_a_worker(pair):
     # The source's sender waits for the slow target, because the rows do not fit into the connection's buffers
-    ask(pair.source, """
+    ask(
+        pair.source,
+        """
         create function slow(int) returns bool language plpgsql as
             'begin if $1 = 1 and current_user = ''shop'' then perform pg_sleep(1.5); end if; return true; end';
         create domain id as int check (slow(value)); create table t (id id primary key, filler text);
         insert into t select i, repeat('x', 100000) from generate_series(1, 300) i;
-        alter table t owner to shop""")  # fmt: skip
+        alter table t owner to shop""",
+    )
     timeouts = ("transaction_timeout", "statement_timeout", "idle_in_transaction_session_timeout")
     for name in timeouts:
         ask(pair.source, f"alter database {pair.source.rpartition('/')[2]} set {name} = '1s'")
@@ -177,9 +180,12 @@ def test_a_lasting_error_of_a_worker_ends_the_commands_with_table_and_reason(pai
     ask(pair.source, "insert into t values (13)")
     assert "table public.t: unlucky" in pair.run(status=1)
     assert "table public.t: unlucky" in pair.run("status", status=1)
-    [(enabled, errors)] = ask(pair.target, """
+    [(enabled, errors)] = ask(
+        pair.target,
+        """
         select subenabled, sync_error_count from pg_subscription s join pg_stat_subscription_stats on subid = s.oid
-        where subdbid = (select oid from pg_database where datname = current_database())""")  # fmt: skip
+        where subdbid = (select oid from pg_database where datname = current_database())""",
+    )
     assert not enabled
     assert errors <= 6, "each error has cost the source a slot"
     ask(pair.source, "update t set id = 12")
@@ -243,10 +249,13 @@ def test_the_cutover_compares_schema_rights_and_roles(pair):
 @pytest.mark.parametrize("way", [[], ["--dump"]], ids=["replication", "dump"])
 def test_what_would_fail_in_the_cutover_fails_before_the_applications_stop(pair, way):
     pair.refuse_13()
-    ask(pair.source, """
+    ask(
+        pair.source,
+        """
         create table t (id int primary key); create table keyless (id lucky, parent int references t);
         create materialized view ratio as select 1 / (count(*) - 1) from t; insert into t values (1);
-        set session_replication_role = replica; insert into keyless values (13, 2)""")  # fmt: skip
+        set session_replication_role = replica; insert into keyless values (13, 2)""",
+    )
     key = ["--leave-out", "FK CONSTRAINT public keyless keyless_parent_fkey"]
     view = ["--leave-out", "MATERIALIZED VIEW public ratio"]
     said = pair.run(*way, status=1)

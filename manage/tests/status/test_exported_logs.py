@@ -35,9 +35,14 @@ def export(url, uid="1", keys=None, wrapped=None):
         kind = RecordKind.STATEMENT if role else RecordKind.GAP
         moment = render_time(time.time() - age)
         event = LogEvent(
-            time=moment, kind=kind, message="lost", role=role, identity=role and f"oidcUser:{role}",
-            statement=statement, statement_class=role and "ddl",
-        )  # fmt: skip
+            time=moment,
+            kind=kind,
+            message="lost",
+            role=role,
+            identity=role and f"oidcUser:{role}",
+            statement=statement,
+            statement_class=role and "ddl",
+        )
         trail.add([event])
     config = SimpleNamespace(cluster_uid=uid, key_ring=wrapped)
     asyncio.run(LogExporter(trail, None, config=lambda: config, keys=keys, on_change=lambda: None).flush(closing=True))

@@ -25,9 +25,15 @@ _DUMP: Final = ("--format=custom", "--compress=1", "--encoding=UTF8", "--no-pass
 _NOT_IMPORTED: Final = ("--no-publications", "--no-subscriptions", "--no-security-labels", f"--exclude-schema={SCHEMA}")
 # Terse, because the context of an error quotes rows and statements
 _PSQL: Final = (
-    "--no-psqlrc", "--no-password", "--quiet", "--set=ON_ERROR_STOP=1", "--set=VERBOSITY=terse", "--echo-errors",
-    f"--output={os.devnull}", "--file=-",
-)  # fmt: skip
+    "--no-psqlrc",
+    "--no-password",
+    "--quiet",
+    "--set=ON_ERROR_STOP=1",
+    "--set=VERBOSITY=terse",
+    "--echo-errors",
+    f"--output={os.devnull}",
+    "--file=-",
+)
 _ERROR: Final = re.compile(r"^psql:\S+ ERROR:  (.*?)(?: at character \d+)?\n(?:.*\n)*?.*STATEMENT:  (.*)", re.MULTILINE)
 _GRANT_HEADER: Final = re.compile(r"-- Name: (.*); Type: (?:DEFAULT )?ACL; Schema: .*; Owner: (.*)")
 _VOLATILE: Final = re.compile(r"^(\\(un)?restrict |-- Dumped ).*\n+", re.MULTILINE)

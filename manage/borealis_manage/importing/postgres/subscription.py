@@ -61,9 +61,14 @@ _CREATE: Final = """
 """
 _RECONNECT: Final = "alter subscription %1$I connection %2$L"
 _FOR_SENDERS: Final = {  # these replace the settings of the source's database and user, each from its version on
-    "row_security=off": 13, "lc_monetary=C": 13, "statement_timeout=0": 13, "lock_timeout=0": 13,
-    "idle_in_transaction_session_timeout=0": 13, "idle_session_timeout=0": 14, "transaction_timeout=0": 17,
-}  # fmt: skip
+    "row_security=off": 13,
+    "lc_monetary=C": 13,
+    "statement_timeout=0": 13,
+    "lock_timeout=0": 13,
+    "idle_in_transaction_session_timeout=0": 13,
+    "idle_session_timeout=0": 14,
+    "transaction_timeout=0": 17,
+}
 # ReplicationSlotNameForTablesync, tablesync.c
 _COPY_SLOTS: Final = """
     select '^pg_' || oid || '_sync_[0-9]+_' || system_identifier || '$'

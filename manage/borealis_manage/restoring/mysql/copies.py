@@ -69,7 +69,7 @@ def compare_copy(staged: StagedTables, name: str, table: RestoredTable) -> Compa
         if len(key) == 1 and new[key[0]].counts:
             reused = f"select 1 from {quote_name(*path)} where {key[0]} >= {catalog.read_counter(target, path)} limit 1"
             pair = replace(pair, counter=key[0], restarted=key[0] if staged.past.ask(reused) else "")
-        return count_rows(pair, copy, lambda query: target.ask(query)[0])
+        return count_rows(pair, copy, lambda query: [int(each or 0) for each in target.ask(query)[0]])
     except StatementRefused as error:
         staged.notes.append(f"{table.name} cannot be compared with its copy ({error.answer})")
         return pair

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Final, NamedTuple
 
 import psycopg
@@ -146,10 +147,14 @@ def compare_copy(loader: ObjectLoader, table: RestoredTable, oid: int, copy: str
         with target.transaction(force_rollback=True):  # which releases the lock on the live table
             for each in shared:
                 pair = _advance_sequence(loader, pair, oid, old[each.name], each, is_key=key == [each.name])
-            pair = count_rows(pair, copy, lambda query: target.execute(query).fetchall()[0])
+            pair = count_rows(pair, copy, partial(_read_counts, target))
     except psycopg.Error as error:
         loader.notes.append(f"{table.name} cannot be compared with its copy ({explain_refusal(error)})")
     return _lift_policies(pair) if live.hides_rows else pair
+
+
+def _read_counts(session: Session, query: str) -> list[int]:
+    return [int(each or 0) for each in session.execute(query).fetchall()[0]]
 
 
 def _read_columns(session: Session, oid: int) -> dict[str, _Attribute]:
