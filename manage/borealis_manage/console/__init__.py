@@ -1,1 +1,4 @@
-"""The web console, which calls the same operations as the `borealis` command (decision 115)."""
+"""The web console, which calls the same operations as the `borealis` command.
+
+See docs/design/tools.md#the-console.
+"""

@@ -1,6 +1,6 @@
 """Verifies that the data keys in an object store can be unwrapped, and rewraps them under the newest KMS key version.
 
-A cluster rewraps its keys by itself, but only while it writes to that store (decision 104).
+A cluster rewraps its keys by itself, but only while it writes to that store (docs/design/backup.md#earlier-histories).
 """
 
 import re

@@ -1,1 +1,4 @@
-"""The job of `borealis undo`, which reverts what chosen transactions have changed or dropped (decision 166)."""
+"""The job of `borealis undo`, which reverts what chosen transactions have changed or dropped.
+
+See docs/design/undo.md#row-undo.
+"""

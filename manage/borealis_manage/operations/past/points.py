@@ -1,8 +1,10 @@
-"""Determines whether a restore point is on the cluster's volume or in its backup (decision 155).
+"""Determines whether a restore point is on the cluster's volume or in its backup.
 
 A restore point is a time, an LSN or a Snapshot. This module also finds the engine's major version at that point. It
 relies on the cluster's status, which may be a minute old, so it rejects only points that are certainly unavailable. Any
 other point is tested by actually creating a clone.
+
+See docs/design/undo.md#positions.
 """
 
 from collections.abc import Mapping

@@ -1,4 +1,7 @@
-"""Restores tables or a database into the running cluster: a job copies them from a temporary clone (decision 158)."""
+"""Restores tables or a database into the running cluster: a job copies them from a temporary clone.
+
+See docs/design/undo.md#table-restores.
+"""
 
 import time
 from collections.abc import Mapping

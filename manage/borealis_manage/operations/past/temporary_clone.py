@@ -1,7 +1,9 @@
-"""Temporary clones: single-node copies of a cluster at an earlier point, which last for one command (decision 156).
+"""Temporary clones: single-node copies of a cluster at an earlier point, which last for one command.
 
 The command renews its clone periodically, and deletes it at the end. If the command is killed, the operator deletes the
 clone once the renewals have stopped and no session is connected.
+
+See docs/design/undo.md#temporary-clones.
 """
 
 import secrets

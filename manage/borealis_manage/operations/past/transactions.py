@@ -1,4 +1,7 @@
-"""Finds the transactions that destroyed data, by searching the transaction log in a temporary pod (decision 153)."""
+"""Finds the transactions that destroyed data, by searching the transaction log in a temporary pod.
+
+See docs/design/undo.md#log-search.
+"""
 
 import tempfile
 import time

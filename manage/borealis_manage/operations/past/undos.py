@@ -1,4 +1,7 @@
-"""Plans and applies the undo of chosen transactions, in a job's pod (decision 166)."""
+"""Plans and applies the undo of chosen transactions, in a job's pod.
+
+See docs/design/undo.md#row-undo.
+"""
 
 from collections.abc import Sequence
 from typing import Final
