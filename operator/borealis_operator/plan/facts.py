@@ -314,11 +314,6 @@ class Facts:
         return tuple(sorted((p for p in self.pods if p.component == MATERIALIZER), key=lambda p: p.unschedulable))
 
     @property
-    def upgraders(self) -> tuple[Pod, ...]:
-        """The pods that change the major version or check such a change, unless they are being deleted."""
-        return tuple(p for p in self.pods if p.component == UPGRADER and not p.terminating)
-
-    @property
     def replicas(self) -> Mapping[str, InstanceStatus]:
         """The last status of each reader and materializer, even if it is unreachable, sorted by pod name."""
         pods = (p for p in self.pods if p.component in (INSTANCE, MATERIALIZER) and not p.terminating)
@@ -435,6 +430,11 @@ class Facts:
     def claim(self, name: str) -> Claim | None:
         """Return the PVC of the storage node `name`, or None if it does not exist."""
         return self.claims.get(name)
+
+
+def list_upgraders(facts: Facts) -> list[Pod]:
+    """Return the pods that change the major version or check such a change, unless they are being deleted."""
+    return [p for p in facts.pods if p.component == UPGRADER and not p.terminating]
 
 
 def _find_writer(pods: tuple[Pod, ...], known: int) -> Pod | None:

@@ -14,6 +14,7 @@ from borealis_operator.plan.cluster.host_labels import with_host_labels
 from borealis_operator.plan.cluster.modes import ComparingDisks, Paused, Serving, ShuttingDown
 from borealis_operator.plan.cluster.step import Pass, Step
 from borealis_operator.plan.cluster.steps import REPORT, WORK
+from borealis_operator.plan.facts import list_upgraders
 from borealis_operator.plan.instances.switchover import Postponement
 from borealis_operator.plan.serverless.pause import PauseStep
 from borealis_operator.plan.storage.member_health import Fate
@@ -69,7 +70,7 @@ def _decide_serving_delay(a: Assessment, *, acted: bool) -> float:
     regions = a.storage.configuration.regions
     if facts.leader is None and facts.cluster.status.phase in (Phase.AVAILABLE, *OUTAGE_PHASES, Phase.DELETING):
         return URGENT_S
-    if regions.waits_for or regions.rebuild or facts.awaits_seed or facts.open_backtracks or facts.upgraders:
+    if regions.waits_for or regions.rebuild or facts.awaits_seed or facts.open_backtracks or list_upgraders(facts):
         return BUSY_S
     if any(wait.reason is WaitReason.ONLY_COPY for wait in a.storage.agenda.waits.values()):
         return BUSY_S

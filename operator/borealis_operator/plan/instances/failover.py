@@ -16,7 +16,7 @@ from borealis_engine.contract.status import BacktrackStage, Role
 from borealis_operator.api.backtrack import APPLYING
 from borealis_operator.api.failover import IN_PROGRESS
 from borealis_operator.api.fields import timestamp
-from borealis_operator.plan.facts import Asked, Facts, Pod
+from borealis_operator.plan.facts import Asked, Facts, Pod, list_upgraders
 from borealis_operator.plan.instances.next_attempt import choose_next_attempt
 from borealis_operator.plan.lifecycle.readers import describe_missing_key, has_diverged
 from borealis_operator.plan.lifecycle.stranded import describe_only_copy, find_stranded_instance
@@ -53,7 +53,7 @@ def decide_succession(facts: Facts, *, due: Collection[str], upgrader: Pod | Non
     """
     if facts.writer or facts.is_secondary or not (facts.sealed or facts.cluster.status.epoch):
         return Hold(reason="", lost=False)
-    unheard = [p.name for p in (*facts.instance_pods, *facts.upgraders) if p.ip and p.runs_unheard]
+    unheard = [p.name for p in (*facts.instance_pods, *list_upgraders(facts)) if p.ip and p.runs_unheard]
     if unheard:
         return Hold(reason=f"{unheard[0]} has not reported its status yet", lost=False)
     if upgrader:

@@ -22,7 +22,7 @@ from borealis_operator.api.engine import is_later
 from borealis_operator.api.pods.containers import read_variable
 from borealis_operator.api.upgrade import read_upgrade_state
 from borealis_operator.plan.compatibility import find_older
-from borealis_operator.plan.facts import Facts, Pod
+from borealis_operator.plan.facts import Facts, Pod, list_upgraders
 from borealis_operator.plan.instances.parameter_values import choose_values
 from borealis_operator.plan.lifecycle.agenda import Agenda, OperationRequest, Removed, Wait
 from borealis_operator.plan.major_upgrade.drain import (
@@ -140,7 +140,9 @@ def find_assignment(facts: Facts) -> Assignment | None:
     if (wanted := _choose_task(facts)) is None or not find_image(facts, wanted.major):
         return None
     text = render_task(wanted.task)
-    made = (p for p in facts.upgraders if read_variable(facts.live("Pod", p.name) or {}, ENV_UPGRADER_TASK) == text)
+    made = (
+        p for p in list_upgraders(facts) if read_variable(facts.live("Pod", p.name) or {}, ENV_UPGRADER_TASK) == text
+    )
     return replace(wanted, pod=next(made, None))
 
 
@@ -204,7 +206,7 @@ def find_cutover_epoch(facts: Facts, assignment: Assignment) -> int | None:
 
 def find_leading_upgrader(facts: Facts) -> Pod | None:
     """Return the upgrader that leads the volume or is about to. Electing a writer now would abort its cut-over."""
-    for pod in facts.upgraders:
+    for pod in list_upgraders(facts):
         last = pod.agent.status.upgrader if isinstance(pod.agent.status, InstanceStatus) else None
         is_gone = pod.agent.suspect and (pod.agent.refused or pod.agent.silent_for > SILENT_S)
         if last is not None and last.stage is UpgraderStage.SWITCHING and not is_gone:

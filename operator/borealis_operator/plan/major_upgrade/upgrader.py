@@ -17,7 +17,7 @@ from borealis_operator.api.names import UPGRADER
 from borealis_operator.api.pods.memory import NEEDS
 from borealis_operator.api.pods.pod_request import PodRequest
 from borealis_operator.plan.actions import Action, AskCutover, AskDeparture, Create, Delete
-from borealis_operator.plan.facts import Facts, Pod
+from borealis_operator.plan.facts import Facts, Pod, list_upgraders
 from borealis_operator.plan.instances.assessment import InstancesAssessment
 from borealis_operator.plan.instances.materializer import place_beside_instances, request_beside_instances
 from borealis_operator.plan.instances.pod_replacement import find_certain_loss, pod_suffix
@@ -47,7 +47,7 @@ def upgrader_steps(a: InstancesAssessment) -> Iterator[Action]:
     if assignment:
         yield from _ask_drain_rehearsal(facts, assignment)
     leading = find_leading_upgrader(facts)
-    present = list(facts.upgraders)
+    present = list_upgraders(facts)
     kept = leading or (assignment.pod if assignment and assignment.pod and not _is_lost(a, assignment.pod) else None)
     yield from (Delete(kind="Pod", name=pod.name, uid=pod.uid) for pod in present if pod is not kept)
     if assignment and config and kept is None:
