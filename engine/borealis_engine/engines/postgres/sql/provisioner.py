@@ -2,6 +2,9 @@
 
 import logging
 from collections.abc import Callable, Mapping
+from typing import Final
+
+from psycopg import sql
 
 from borealis_engine.contract.status import DatabaseSpec
 from borealis_engine.engines.postgres.extensions.creation import ensure_extensions
@@ -11,10 +14,18 @@ from borealis_engine.engines.postgres.sql.collations import watch_collations
 from borealis_engine.engines.postgres.sql.database import apply_spec, keep_master
 from borealis_engine.engines.postgres.sql.declared.catalog import keep_declared
 from borealis_engine.engines.postgres.sql.declared.grantors import repair_earlier_upgrade
-from borealis_engine.engines.postgres.sql.read_access import grant_read_access
-from borealis_engine.engines.postgres.sql.session import OWN_AGAIN, SqlAddress, session, sql_errors
+from borealis_engine.engines.postgres.sql.session import (
+    OWN_AGAIN,
+    SqlAddress,
+    has_grant_options,
+    rows,
+    session,
+    sql_errors,
+)
 
 log = logging.getLogger(__name__)
+# Without templates, and without those that an unfinished DROP DATABASE has made invalid
+_DATABASES: Final = "select datname from pg_database where not datistemplate and datconnlimit <> -2"
 
 
 class PostgresProvisioner:
@@ -34,7 +45,7 @@ class PostgresProvisioner:
         with sql_errors():
             await apply_spec(self._sql_address, spec)
             if self._write_protected:
-                await grant_read_access(self._sql_address, spec.master_username)
+                await _grant_read_access(self._sql_address, spec.master_username)
 
     async def keep_master(self, spec: DatabaseSpec) -> None:
         """Undo SQL changes that lock the master user out. Log a warning if the password had to be restored."""
@@ -69,3 +80,24 @@ class PostgresProvisioner:
 
     async def watch_keyless(self, report: Callable[[tuple[str, ...]], None]) -> None:
         """Report nothing: WAL replay is physical, so tables need no primary key."""
+
+
+async def _grant_read_access(sql_address: SqlAddress, master: str) -> None:
+    """Let the master user connect to each database, and read all rows of all tables.
+
+    This is for a temporary clone. In any other cluster, the master user can grant itself the owners' roles, which a
+    read-only session cannot.
+    """
+    role = sql.Identifier(master)
+    async with session(sql_address) as connection:
+        await connection.execute(sql.SQL("alter role {} bypassrls").format(role))
+        grant = sql.SQL("grant pg_read_all_data to {}").format(role)
+        if has_grant_options(connection):
+            grant += sql.SQL(" with inherit true")  # the master user is already a member, but does not inherit
+        await connection.execute(grant)
+        for (name,) in await rows(connection, _DATABASES):
+            database = sql.Identifier(str(name))
+            await connection.execute(sql.SQL("grant connect on database {} to {}").format(database, role))
+            await connection.execute(
+                sql.SQL("alter database {} allow_connections true connection limit -1").format(database)
+            )

@@ -10,6 +10,7 @@ import threading
 import time
 from typing import Protocol, TypeAlias
 
+from borealis_engine.contract.insights import ChunkName
 from borealis_engine.contract.names import ROLE_STORAGE
 from borealis_engine.storage.disk.blobs import FOLDER, NAME_LENGTH, BlobUpload
 from borealis_engine.storage.disk.disk import RealDisk
@@ -19,11 +20,10 @@ from borealis_engine.storage.server.catchup_throttle import BULK, CatchupThrottl
 from borealis_engine.storage.server.damage import DamageReport, StoredBlob
 from borealis_engine.storage.server.image_feedback import ImageBoard
 from borealis_engine.storage.server.inputs import NodeLock, refusal
-from borealis_engine.storage.server.insights import answer_about_chunks
 from borealis_engine.storage.server.pages.fetch import PageFetch, PagePeers
 from borealis_engine.storage.server.pages.inventory import ImageOutdated, PageInventory
 from borealis_engine.storage.server.pages.native_ranges import NativeRanges
-from borealis_engine.storage.server.space import FOR_LOG
+from borealis_engine.storage.server.space import FOR_LOG, Space
 from borealis_engine.storage.server.spill.answers import SpillAnswers
 from borealis_engine.storage.server.spill.keeper import SpillKeeper
 from borealis_engine.storage.server.standby_feedback import FeedbackBoard
@@ -33,6 +33,8 @@ from borealis_engine.volume.core.messages import (
     BlobData,
     BlobStored,
     ChunkData,
+    ChunkList,
+    ChunkRequest,
     GetBlob,
     GetChunk,
     GetRanges,
@@ -141,7 +143,7 @@ class Pages:
                 self.inventory.release(blobs)
                 stream.send_bulk(ReleaseBlobs())
             case ChunkData() | GetChunk() | ListChunks() as asked:
-                stream.send_bulk(answer_about_chunks(asked, self._store, self._shell.space))
+                stream.send_bulk(_answer_about_chunks(asked, self._store, self._shell.space))
             case other:
                 self._spill_answers.answer(effect.conn, other, stream)
         return None
@@ -264,3 +266,21 @@ class Pages:
     def _refuse(self, stream: Stream, reason: Reason, message: str) -> None:
         self._shell.metrics.refused(reason)
         stream.send(refusal(self._shell.node, reason, message))
+
+
+def _answer_about_chunks(request: ChunkRequest, store: Store, space: Space) -> ChunkData | ChunkList:
+    """Serve a request to list, read or store chunks of the performance history. Raise StoreError on failure."""
+    if isinstance(request, ListChunks):
+        names = (name for name in store.chunks.list_names() if name.overlaps(request.since, request.until))
+        return ChunkList(bytes_used=store.bytes_used, names=tuple(map(str, names)))
+    try:
+        name = ChunkName.parse(request.name)
+    except ValueError as error:
+        raise BlobUnknown("that is not the name of a chunk") from error
+    if isinstance(request, GetChunk):
+        name, text = store.chunks.read(name)
+        return ChunkData(name=str(name), text=text)
+    if not space.takes_log(len(request.text)):
+        raise DiskFull(FOR_LOG)
+    store.chunks.write(name, request.text, time.time())
+    return ChunkList(bytes_used=store.bytes_used)

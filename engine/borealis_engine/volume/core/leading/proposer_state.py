@@ -1,13 +1,16 @@
 """The read-only properties of `Proposer`, the state machine of a candidate for the volume's leadership."""
 
+from typing import Final
+
 from borealis_engine.contract.volume import Epoch, Lsn, MemberId, VolumeConfig
 from borealis_engine.volume.core import effects as fx
 from borealis_engine.volume.core.journal import NOWHERE
 from borealis_engine.volume.core.leading.campaign import Campaign
 from borealis_engine.volume.core.leading.fault_detection import FaultDetector, MemberHealth
-from borealis_engine.volume.core.leading.leader import Leader
-from borealis_engine.volume.core.leading.peer import Peer
-from borealis_engine.volume.core.leading.rest import find_rest
+from borealis_engine.volume.core.leading.leader import BEATS_PER_LEASE, Leader
+from borealis_engine.volume.core.leading.peer import Peer, PeerStage
+
+SLACK_S: Final = 0.002  # seconds; a timer may fire a millisecond early, and the heartbeat would not be due yet
 
 
 class ProposerState:
@@ -100,7 +103,7 @@ class ProposerState:
         """
         if self._leader is None or self._over or self._effects:
             return None
-        return find_rest(self._leader, lease=self._lease)
+        return _find_rest(self._leader, lease=self._lease)
 
     @property
     def _outlasts_lease(self) -> bool:
@@ -111,3 +114,18 @@ class ProposerState:
     def _void(self) -> bool:
         """Whether the epoch was never started on any member, so that members may cancel their votes for it."""
         return self._leader is None or not self._leader.history
+
+
+def _find_rest(leader: Leader, *, lease: float) -> float | None:
+    """Return when the next heartbeat is due, if all members have acked the whole log. Return None otherwise.
+
+    `lease` is the lease period in seconds, from which the heartbeat interval is derived.
+
+    The leader of an idle volume can sleep until then. That delays no heartbeat, and never outlasts the lease.
+    """
+    peers = leader.electorate.peers
+    end = leader.window.end
+    owing = any(peer.stage is not PeerStage.STREAMING or peer.beats or peer.acked != end for peer in peers)
+    if owing or leader.announce_at is not None:
+        return None
+    return min(min(peer.beat_at for peer in peers) + lease / BEATS_PER_LEASE + SLACK_S, leader.lease_until)
