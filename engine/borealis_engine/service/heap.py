@@ -18,7 +18,11 @@ from borealis_engine.service.grid import sleep_on_grid
 LOOK_S: Final = 5.0  # seconds between checks
 IDLE_SHARE: Final = 0.03  # of a CPU; a program that uses more would soon need the memory again
 WORK_S: Final = 0.05  # CPU time between checks that counts as work: with less, little was freed
-_M_ARENA_MAX: Final = -8  # malloc.h
+LARGE_BYTES: Final = 1 << 20
+SPARE_BYTES: Final = 32 << 20  # that the heap may keep at its end
+_M_TRIM_THRESHOLD: Final = -1  # malloc.h
+_M_MMAP_THRESHOLD: Final = -3
+_M_ARENA_MAX: Final = -8
 _LIBC: Final = ctypes.CDLL(None)
 _collection_due: Final = threading.Event()
 
@@ -27,6 +31,13 @@ def share_one_heap() -> None:
     """Have all threads allocate from the main heap. Call it before the program has threads."""
     if hasattr(_LIBC, "mallopt"):
         _LIBC.mallopt(_M_ARENA_MAX, 1)
+
+
+def map_large_blocks() -> None:
+    """Keep blocks of LARGE_BYTES or more out of the heap, which a long stream of them would fragment."""
+    if hasattr(_LIBC, "mallopt"):
+        _LIBC.mallopt(_M_MMAP_THRESHOLD, LARGE_BYTES)
+        _LIBC.mallopt(_M_TRIM_THRESHOLD, SPARE_BYTES)  # glibc no longer adapts this one either
 
 
 def request_collection() -> None:

@@ -18,6 +18,7 @@ from borealis_engine.main.engines import open_engine, open_stock_conversion
 from borealis_engine.offsite.backup.store.errors import StoreFailed
 from borealis_engine.offsite.export.destination import Destination
 from borealis_engine.offsite.export.procedure import Exported, ExportRequest, export_backup
+from borealis_engine.service.heap import map_large_blocks, share_one_heap
 from borealis_engine.service.host.errors import BinariesMissing, PlaceUnusable, SpecInvalid
 from borealis_engine.volume.encryption.ring import KeyRing
 from borealis_manage.errors import InvalidArgument, InvalidState, NotInstalled, OperationFailed
@@ -79,6 +80,8 @@ def run_export(
     progress: Progress,
 ) -> Exported:
     """Write the data directory, or continue an interrupted export."""
+    share_one_heap()
+    map_large_blocks()
     about = source.about
     place = BackupPlace(url=store.url, cluster=cluster, master_username=about.master_username, uid=about.uid)
     conversion = open_stock_conversion(ENGINES[about.engine], _choose_version(source))

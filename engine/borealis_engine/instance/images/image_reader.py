@@ -100,8 +100,8 @@ async def visit_pages(
 def _stretches(tree: FileTree, placement: Placement, data: memoryview) -> Iterator[Stretch]:
     """Unpack a stored group of pages (a layer), and yield its current pages as (file offset, bytes).
 
-    Pages that a newer layer has superseded are skipped. The layer is unpacked in chunks, and adjacent pages within a
-    chunk are yielded together.
+    Pages that a newer layer has superseded are skipped. The layer is unpacked in parts, and adjacent pages within a
+    part are yielded together.
     """
     pages = placement.layer.pages
     start = placement.extent * EXTENT
@@ -109,9 +109,9 @@ def _stretches(tree: FileTree, placement: Placement, data: memoryview) -> Iterat
     unseal = tree.chunk_cipher(placement.path, placement.extent, placement.layer)
     for first, content in unpack_pages(data, pages, unseal, placement.layer.chunk_pages):
         view = memoryview(content)
-        of_chunk = numbers[first : first + len(content) // PAGE]
-        for begin, end in find_neighbours(of_chunk, placement.live):
-            yield start + of_chunk[begin] * PAGE, view[begin * PAGE : end * PAGE]
+        of_part = numbers[first : first + len(content) // PAGE]
+        for begin, end in find_neighbours(of_part, placement.live):
+            yield start + of_part[begin] * PAGE, view[begin * PAGE : end * PAGE]
 
 
 def find_neighbours(numbers: Sequence[int], live: int) -> Iterator[tuple[int, int]]:

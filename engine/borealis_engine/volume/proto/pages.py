@@ -12,6 +12,7 @@ import struct
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from itertools import accumulate, islice, pairwise
 from typing import Final, TypeAlias
 
 import zstandard
@@ -26,6 +27,7 @@ CHUNK_BYTES: Final = 4096  # that a compressed chunk should reach. A smaller one
 SAMPLE_EVERY: Final = 256  # pages of a layer, for `choose_chunk_pages`
 EXTENT_PAGES: Final = 1024  # of a file: 8 MiB
 EXTENT: Final = EXTENT_PAGES * PAGE
+GROUP_PAGES: Final = 64  # that one call decompresses when a whole layer is read, so that threads rarely need the GIL
 LEVEL: Final = 1  # of zstd: three times as fast as level 3, for a tenth more bytes
 NONCE_BYTES: Final = 12
 OVERHEAD: Final = NONCE_BYTES + 16  # bytes by which encryption lengthens a chunk: its nonce and its tag
@@ -120,7 +122,7 @@ def pack_pages(
 def unpack_pages(
     data: bytes | memoryview, pages: int, unseal: ChunkCipher = keep_plain, chunk_pages: int = CHUNK_PAGES
 ) -> Iterator[tuple[int, bytes]]:
-    """Decompress a verified layer. Yield for each chunk the index of its first page in the layer, and its content.
+    """Decompress a verified layer. Yield for each group of chunks the index of its first page, and its content.
 
     `pages` and `chunk_pages` are the values recorded in the `Layer`. Raise ManifestMalformed if `data` does not match
     them.
@@ -130,11 +132,31 @@ def unpack_pages(
     at = _table_size(pages, chunk_pages)
     if len(view) < at:
         raise ManifestMalformed(f"a piece of {len(view)} bytes is too short for {count} pages")
-    for first, (size, _) in zip(range(0, count, chunk_pages), _ENTRY.iter_unpack(view[:at]), strict=True):
-        yield first, unpack_chunk(unseal(first // chunk_pages, view[at : at + size]), min(chunk_pages, count - first))
-        at += size
-    if at != len(view):
-        raise ManifestMalformed(f"{len(view) - at} bytes behind the last chunk of a piece")
+    ends = list(accumulate((size for size, _ in _ENTRY.iter_unpack(view[:at])), initial=at))
+    if ends[-1] != len(view):
+        raise ManifestMalformed(f"a piece has {len(view)} bytes, and its table describes {ends[-1]}")
+    chunks = (unseal(number, view[start:end]) for number, (start, end) in enumerate(pairwise(ends)))
+    decompressor = zstandard.ZstdDecompressor(max_window_size=_CHUNK)
+    group = GROUP_PAGES // chunk_pages
+    for first in range(0, count, group * chunk_pages):
+        pages_left = count - first
+        sizes = [min(chunk_pages, pages_left - page) * PAGE for page in range(0, pages_left, chunk_pages)[:group]]
+        yield first, _unpack_group(decompressor, list(islice(chunks, group)), sizes)
+
+
+def _unpack_group(
+    decompressor: zstandard.ZstdDecompressor, chunks: Sequence[bytes | memoryview], sizes: Sequence[int]
+) -> bytes:
+    """Decompress consecutive chunks together. Raise ManifestMalformed unless their contents have these sizes."""
+    try:
+        if list(map(zstandard.frame_content_size, chunks)) != sizes:
+            raise ManifestMalformed("a chunk has another number of pages than its layer says")
+        content = decompressor.stream_reader(b"".join(chunks), read_across_frames=True).read(sum(sizes) + 1)
+    except zstandard.ZstdError as error:
+        raise ManifestMalformed(f"a chunk of pages cannot be unpacked: {error}") from error
+    if len(content) != sum(sizes):
+        raise ManifestMalformed(f"chunks of pages have {len(content)} bytes instead of {sum(sizes)}")
+    return content
 
 
 def find_chunks(table: bytes, layer: Layer, pages: int) -> Iterator[tuple[int, Piece, Sequence[int]]]:
