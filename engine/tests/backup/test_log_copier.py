@@ -114,6 +114,23 @@ async def test_what_is_told_can_be_restored(copying: Copying) -> None:
     assert mark.name == f"{copying.end:016X}"
 
 
+async def test_the_end_of_the_log_is_marked_although_commits_never_pause(copying: Copying) -> None:
+    pieces = copying.feed.pieces
+
+    async def never_empty(start: Lsn) -> AsyncGenerator[RecordPiece, None]:
+        copying.commit()
+        async for piece in pieces(start):
+            yield piece
+            copying.commit()
+
+    async def is_marked() -> bool:
+        return await copying.contents.find_marked_end() > SIZE
+
+    copying.feed.pieces = never_empty
+    async with copying.at_work():
+        await eventually(is_marked, seconds=DEADLINE_S)
+
+
 async def test_nothing_is_told_while_nobody_knows_where_the_commits_end(copying: Copying) -> None:
     """The node that is read may be cut off from the writer together with the copier."""
     async with copying.at_work():

@@ -1,10 +1,11 @@
 """`borealis export`: write a backup as a plain data directory."""
 
 import shlex
+from dataclasses import replace
 from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, Final
 
 import typer
 from borealis_engine.offsite.export.procedure import PASSWORD_FILE, Exported
@@ -19,6 +20,10 @@ from borealis_manage.operations.times import parse_point, render_time
 
 from borealis_local.export import running
 from borealis_local.export.messages import rewording
+
+OF_SECONDARY: Final = (
+    "this is the backup of a secondary region, which lacks any commits before {} that had not arrived from the primary"
+)
 
 
 @on_kubernetes
@@ -91,6 +96,9 @@ def export(
             output.note(running.CONTINUES)
             raise
     warnings = [*unchecked, *done.stock.warnings]
+    if found.is_secondary and done.complete_until:
+        warnings.append(OF_SECONDARY.format(_render_completion(done)))
+        done = replace(done, complete_until=0.0)
     for warning in warnings:
         output.note(f"warning: {warning}")
     if form:

@@ -1,5 +1,6 @@
 """The end of the tour: a major upgrade, a second region, an export, and a restore from the object store alone."""
 
+import json
 import secrets
 import shutil
 import time
@@ -81,6 +82,10 @@ def test_a_second_region(tour):
     tour.audit(us.uri(), until=replicated)
     tour.await_replay(eu)
     assert not eu.status().get("writer")
+    exported = json.loads(eu.borealis("export", "shop", str(eu.scratch / "secondary"), "-o", "json"))
+    assert "secondary region" in str(exported["warnings"])
+    assert "time" not in exported
+    shutil.rmtree(exported["directory"])
 
     us.borealis("local", "down")
     tour.discarded.append((replicated, time.time()))  # replication is asynchronous

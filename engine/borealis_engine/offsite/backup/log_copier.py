@@ -26,7 +26,7 @@ MANY: Final = 64  # small objects that are merged into one
 ASK_S: Final = 2.0  # seconds between queries for the end of the committed log
 SKEW_S: Final = 1.0  # by which the clocks of this process and of the writer may differ
 LOOK_S: Final = 0.1
-MARK_S: Final = 20.0  # seconds between two marks while nothing is committed
+MARK_S: Final = 20.0  # seconds between two marks
 
 
 class LogCopier:
@@ -56,6 +56,7 @@ class LogCopier:
         self._complete_at = 0.0  # all commits from before this time, in seconds since 1970, have been read and replayed
         self._stored_at = 0.0  # all commits from before this time are in the store, which records that
         self._copied_at = 0.0  # when the last part was written
+        self._marked_at = time.monotonic()  # when the last mark was written
         self._upload: asyncio.Task[None] | None = None
         # The log and the spans of the small objects that are not merged yet
         self._recent = bytearray()
@@ -139,8 +140,12 @@ class LogCopier:
         """
         news = self._stored_at < self._copied_at <= self._complete_at
         if news or abs(self._complete_at - self._stored_at) > MARK_S:  # the clock may have been set back
-            await self._contents.put_mark(Mark(end=self.end, at=self._complete_at))
-            self._stored_at = self._complete_at
+            await self._put_mark(self._complete_at)
+
+    async def _put_mark(self, complete_at: float) -> None:
+        await self._contents.put_mark(Mark(end=self.end, at=complete_at))
+        self._stored_at = complete_at
+        self._marked_at = time.monotonic()
 
     async def _copy(self, data: bytearray, complete_at: float, report: Callable[[], None]) -> None:
         """Upload a part of the log, preceded by the epoch history. Raise LogGone if the history no longer covers it."""
@@ -158,6 +163,8 @@ class LogCopier:
             self._recent += data
             self._parts.append(span)
         report()
+        if time.monotonic() - self._marked_at > MARK_S:  # only a mark reveals that the last objects have been lost
+            await self._put_mark(complete_at)
         if len(self._recent) >= PART or len(self._parts) >= MANY:
             await self._merge()
 

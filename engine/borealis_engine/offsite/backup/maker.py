@@ -223,10 +223,15 @@ class BackupMaker:
         copy_images = partial(images.run, lambda: records.history, self._settle)
         hold_snapshots = partial(self._hold_snapshots, HoldKeeper(contents), earlier)
         follow_key_ring = partial(self._follow_key_ring, contents, earlier)
+
+        async def find_end() -> tuple[History, Lsn]:
+            if self._platform.is_secondary != members.config.is_secondary:
+                self._platform = replace(self._platform, is_secondary=members.config.is_secondary)
+                await keep_platform(contents, self._platform)
+            return await find_committed_end(self._connections, self._asked, records.durable)
+
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(
-                copier.look_ahead(lambda: find_committed_end(self._connections, self._asked, records.durable))
-            )
+            tasks.create_task(copier.look_ahead(find_end))
             tasks.create_task(self._copy_log(copier, contents))
             tasks.create_task(self._conclude(copier, contents, earlier))
             tasks.create_task(self._count_bytes(contents, earlier))
@@ -251,6 +256,7 @@ class BackupMaker:
             await contents.store.put(contents.folder + NAMESPACE, self._place.namespace.encode())
         if (variant := self._place.image_variant) and variant != await contents.read_text(IMAGE_VARIANT):
             await contents.store.put(contents.folder + IMAGE_VARIANT, variant.encode())
+        self._platform = replace(self._platform, is_secondary=config.is_secondary)
         await keep_platform(contents, self._platform)
 
     async def _store_key_ring(self, contents: Contents, earlier: EarlierBackups) -> None:

@@ -36,6 +36,11 @@ class ExportSource:
     key_ring: WrappedRing | None
     platform: Platform | None
 
+    @property
+    def is_secondary(self) -> bool:
+        """Whether a secondary region writes the backup, so that it is not known up to which time it is complete."""
+        return self.platform is not None and self.platform.is_secondary
+
 
 def find_source(store: StoreAccess, cluster: str, point: Point, uid: str) -> ExportSource:
     """Return the backup that covers `point`. `uid` is empty unless the user has chosen one."""

@@ -40,7 +40,7 @@ from borealis_engine.volume.proto.manifest import parse_manifest
 ABOUT: Final = "about"  # describes the cluster
 NAMESPACE: Final = "namespace"  # of the cluster, as text; apart from ABOUT, in which older releases refuse new keys
 IMAGE_VARIANT: Final = "image-variant"  # the last `spec.imageVariant` of the cluster that was not empty, as text
-MARKS: Final = "marks"  # a folder; marks advance the restorable time while nothing is committed
+MARKS: Final = "marks"  # a folder; marks record the end of the log, and advance an idle restorable time
 NOTHING: Final = LogSpan(start=Lsn(0), end=Lsn(0))
 READS: Final = 8  # concurrent object reads
 T = TypeVar("T")

@@ -17,6 +17,7 @@ class Platform(JsonValue):
 
     architecture: str
     version: str
+    is_secondary: bool = False  # the backup's times say when the log had reached this region, not what the primary had
 
     def is_later_than(self, version: str, major: str) -> bool:
         """Return whether this is a later minor release of `major` than `version`. Any other major version is not."""
