@@ -14,6 +14,7 @@ WORDING: Final[Mapping[str, str]] = {
     r"look at spec\.source\.backup": "check the name and --url",
     r"spec\.source\.(time|lsn)( or spec\.source\.(time|lsn))?": "--to",
     r"spec\.(source\.)?backup\.url": "--url",
+    r"the Secret of (spec\.(source\.)?backup|--url)\.secret": "the environment variables or the store's Secret",
     r": see the log of its pod": "",
     r"the volume has removed (WAL|transaction log) that this instance needs": "the log cannot be read",
 }

@@ -30,6 +30,7 @@ from borealis_manage.progress import Progress
 ALLOW_OLDER: Final = Argument("allow-older-server")
 SUPERUSER: Final = Argument("superuser")
 FULL: Final = 32 << 20  # free bytes below which a failure is blamed on the disk
+WITHOUT_LZ4: Final = b"compressed with LZ4 not supported by build"
 CONTINUES: Final = "The directory is not usable yet. The same command continues the export"
 
 
@@ -102,12 +103,16 @@ def run_export(
 
 
 def _explain_failure(error: Exception, destination: Destination) -> OperationFailed:
-    failure = OperationFailed(str(error), reason=type(error).__name__)
-    if destination.log.exists():
-        if shutil.disk_usage(destination.path).free < FULL:
-            failure.add_detail(f"The disk of {destination.path} is full: free space")
-        if destination.log.stat().st_size:
-            failure.add_detail(f"The server's log is in {destination.log}")
+    """Return the failure of a recovery. If this machine is at fault, its remedy replaces that of the error."""
+    has_log = destination.log.exists() and destination.log.stat().st_size > 0
+    problem = str(error)
+    if destination.log.exists() and shutil.disk_usage(destination.path).free < FULL:
+        problem = f"{problem.partition('; name ')[0]}. The disk of {destination.path} is full: free space"
+    elif has_log and WITHOUT_LZ4 in destination.log.read_bytes():
+        problem = "this PostgreSQL was built without LZ4, which the WAL needs: install another build"
+    failure = OperationFailed(problem, reason=type(error).__name__)
+    if has_log:
+        failure.add_detail(f"The server's log is in {destination.log}")
     return failure.add_detail(CONTINUES)
 
 

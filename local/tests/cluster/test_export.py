@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import nullcontext
 from unittest.mock import Mock
 
+import psycopg
 import pytest
 from borealis_engine.engines.postgres.testing import place
 from borealis_engine.testing.waiting import eventually_sync
@@ -137,6 +138,29 @@ def test_what_cannot_be_exported_is_refused_with_the_reason_before_anything_is_w
         record.write_text(json.dumps(recorded))
 
 
+def test_prepared_transactions_and_a_database_whose_name_is_not_utf8_are_handed_over():
+    with place() as scratch:
+        (store := scratch / "store").mkdir()
+        shop = LocalCluster(state=scratch / "state", scratch=scratch, name="shop")
+        spec = {"readers": 0, "databaseName": "app", "parameters": {"max_prepared_transactions": "1"}}
+        try:
+            start_cluster(shop, {**spec, "backup": {"url": store.as_uri()}}, encrypted=False)
+            shop.ask("create database latin template template0 encoding 'LATIN1' locale 'C'")
+            with psycopg.connect(shop.uri(), dbname="latin", autocommit=True) as session:
+                session.execute('create database "café"')
+            shop.ask("begin; create view own as select aurora_db_instance_identifier(); prepare transaction 'viewed'")
+            exported = json.loads(shop.borealis("export", "shop", str(scratch / "data"), "-o", "json"))
+        finally:
+            shop.borealis("local", "down", "--purge")
+        prepared, functions = exported["warnings"]
+        assert prepared.endswith("roll them back: viewed")
+        assert functions.startswith("in database app, your objects or prepared transactions may depend on")
+        with running_stock(exported, as_user=()) as stock:
+            stock.ask("commit prepared 'viewed'")
+            assert "aurora_db_instance_identifier" in stock.ask("select pg_get_viewdef('own')")[0]
+            assert b"caf\xe9" in stock.ask("select namesend(datname) from pg_database where datallowconn")
+
+
 @pytest.mark.mysql
 def test_an_exported_mysql_replicates_from_its_cluster_through_the_agents_own_changes(mysql_binaries):
     with place() as scratch:
@@ -147,7 +171,17 @@ def test_an_exported_mysql_replicates_from_its_cluster_through_the_agents_own_ch
             start_cluster(shop, {**spec, "backup": {"url": store.as_uri()}}, encrypted=False)
             shop.ask("create table ticks (id serial)")
             shop.ask("create event tick on schedule every 1 second do insert into ticks values ()")
+            with parse_mysql_uri(shop.uri()).connect(seconds=30) as session:
+                for step in (
+                    "xa start 'held'",
+                    "insert into app.ticks values ()",
+                    "xa end 'held'",
+                    "xa prepare 'held'",
+                ):
+                    session.query(step)
             exported = json.loads(shop.borealis("export", "shop", str(scratch / "data"), "-o", "json"))
+            assert exported["warnings"][0].endswith("roll them back: held")
+            shop.ask("xa commit 'held'")
             with running_stock(exported, as_user=()) as stock:
                 uri = parse_mysql_uri(shop.uri())
                 origin = f"source_host = '{uri.host}', source_auto_position = 1, source_ssl = 1"

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from borealis_engine.contract.monitoring import MONITOR_ROLE
-from borealis_engine.contract.mysql_names import quote_name
+from borealis_engine.contract.mysql_names import quote_name, render_xid
 from borealis_engine.engines.mysql import creation, settings
 from borealis_engine.engines.mysql.binaries import MysqlBinaries
 from borealis_engine.engines.mysql.history import cuts
@@ -24,7 +24,7 @@ from borealis_engine.engines.mysql.sql.events import restore_events
 from borealis_engine.engines.mysql.sql.schema import AGENT_ACCOUNT
 from borealis_engine.engines.mysql.sql.session import AGENT_HOST, Session
 from borealis_engine.instance.sql_engine.server import Server
-from borealis_engine.instance.sql_engine.stock_conversion import StockDirectory, choose_superuser
+from borealis_engine.instance.sql_engine.stock_conversion import StockDirectory, choose_superuser, describe_prepared
 from borealis_engine.service.host.account import Account
 
 USUAL_NAMES: Final = ("root", "superuser", "mysql_superuser")
@@ -75,6 +75,8 @@ class MysqlStockConversion:
             taken = {_to_text(user) for user, host in accounts if host == AGENT_HOST or not superuser}
             has_events = bool(await session.rows("select 1 from information_schema.events where status = 'ENABLED'"))
             superuser = choose_superuser(superuser, USUAL_NAMES, taken)
+            if prepared := await session.rows("xa recover convert xid"):
+                warnings.append(describe_prepared([render_xid(kind, size, data) for kind, size, _, data in prepared]))
             await _drop_own_objects(session)
             without_password = await _replace_token_logins(session)
             await session.rows(f"alter user {AGENT_ACCOUNT} identified by %s with max_user_connections 0", (password,))

@@ -42,3 +42,8 @@ def choose_superuser(wanted: str, usual: Sequence[str], taken: Container[str]) -
         if name not in taken:
             return name
     raise SpecInvalid(f"the database already has {' and '.join(candidates)}: choose another name for the superuser")
+
+
+def describe_prepared(names: Sequence[str]) -> str:
+    """Return the warning for an export that has these prepared transactions."""
+    return f"these prepared transactions keep their locks until you commit them or roll them back: {', '.join(names)}"

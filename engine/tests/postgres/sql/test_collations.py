@@ -51,3 +51,20 @@ async def test_outdated_collations_are_reported_until_the_remedy_is_done(
         await ask(sql_address, of_collation.partition("then ")[2])
         await findings(0)
         kept.end()
+
+
+async def test_a_missing_locale_is_reported_beside_a_database_whose_name_is_not_utf8(binaries, image, folder):
+    async with primary(binaries, image, folder) as sql_address:
+        await apply_spec(sql_address, SPEC)
+        await ask(sql_address, "create collation mine (locale = 'C.utf8'); create table t(s text collate mine)")
+        await ask(sql_address, "create database latin template template0 encoding 'LATIN1' locale 'C'")
+        async with session(sql_address, "latin") as connection:
+            await connection.execute('create database "café"')
+        async with session(sql_address, "shop") as connection:
+            moved = "update pg_collation set collcollate = 'xx_XX', collctype = 'xx_XX' where collname = 'mine'"
+            await connection.execute(moved)
+        found = await find_outdated(sql_address, "app")
+    assert found["shop"] == [
+        "in database shop, collation public.mine cannot be used, because its locale is missing: install xx_XX"
+    ]
+    assert "cannot be checked" in found[r"caf\xe9"][0]

@@ -20,8 +20,6 @@ from pathlib import Path
 from typing import Any, Final, TypeAlias
 
 import psycopg
-from psycopg.abc import Buffer
-from psycopg.adapt import Loader
 from psycopg.rows import DictRow, dict_row
 
 from borealis_engine.contract.audit import LogEvent
@@ -33,6 +31,7 @@ from borealis_engine.engines.postgres.proxy.pgbouncer_log import TIME_ZONE, PgBo
 from borealis_engine.engines.postgres.proxy.route import Target
 from borealis_engine.engines.postgres.proxy.stale_pools import Pool, find_stale_databases
 from borealis_engine.engines.postgres.sql.proxy_role import DATABASE
+from borealis_engine.engines.postgres.sql.session import AnyTextLoader
 from borealis_engine.service.backoff import Backoff
 from borealis_engine.service.host.account import Account, is_reachable
 from borealis_engine.service.host.errors import ServerDied
@@ -91,13 +90,6 @@ class PoolUsage:
     logins: int = 0  # connections to the writer that are being made
     busy: int = 0  # connections to the writer that are in a transaction
     busy_pools: tuple[str, ...] = ()  # `role in database`
-
-
-class _AnyTextLoader(Loader):
-    """Decodes admin console output leniently: client-supplied names may be in any encoding, or cut mid-character."""
-
-    def load(self, data: Buffer) -> str:
-        return bytes(data).decode(errors="replace")
 
 
 class PgBouncer:
@@ -258,7 +250,7 @@ async def run_pgbouncer(
     process = ServerProcess(child, place.folder, LAUNCHER, output.finish)
     try:
         async with await _open_console(place, process, settings.password) as console:
-            console.adapters.register_loader("text", _AnyTextLoader)
+            console.adapters.register_loader("text", AnyTextLoader)
             yield PgBouncer(place, process, console, output, settings)
     finally:
         await process.stop()

@@ -29,13 +29,15 @@ _DATABASE: Final = """
     where datname = current_database() and datcollversion <> actual
 """
 # initdb makes hundreds that nothing uses. pg_depend leaves out built-in ones, such as `unicode`.
-_COLLATIONS: Final = """
-    with used as materialized (
-        select * from pg_collation where collversion is not null and oid in (
-            select refobjid from pg_depend where refclassid = 'pg_collation'::regclass
-            union select unnest(indcollation::oid[]) from pg_index
-        )
+_USED: Final = """
+    select * from pg_collation where oid in (
+        select refobjid from pg_depend where refclassid = 'pg_collation'::regclass
+        union select unnest(indcollation::oid[]) from pg_index
     )
+"""
+_OF_LIBC: Final = f"select oid::regcollation::text, collcollate from ({_USED}) used where collprovider = 'c' order by 1"
+_COLLATIONS: Final = f"""
+    with used as materialized ({_USED} and collversion is not null)
     select oid::regcollation::text, collversion, actual, pg_get_userbyid(collowner) = current_user
     from used, pg_collation_actual_version(oid) actual where collversion <> actual order by 1
 """
@@ -98,4 +100,15 @@ async def find_mismatches(connection: Session, master: str) -> list[str]:
             f"collation {name} has version {actual}, not {recorded}: REINDEX the indexes that use it, then "
             f"ALTER COLLATION {name} REFRESH VERSION"
         )
+    return findings + await _find_missing_locales(connection)
+
+
+async def _find_missing_locales(connection: Session) -> list[str]:
+    """Try each collation in use. Its version does not tell whether the locale is installed."""
+    findings = list[str]()
+    for name, locale in await rows(connection, _OF_LIBC):
+        try:
+            await rows(connection, f"select 'a' < 'b' collate {name}")
+        except psycopg.errors.InvalidParameterValue:
+            findings.append(f"collation {name} cannot be used, because its locale is missing: install {locale}")
     return findings

@@ -12,6 +12,8 @@ from dataclasses import dataclass
 from typing import Any, Final, Self, TypeAlias, TypeVar
 
 import psycopg
+from psycopg.abc import Buffer
+from psycopg.adapt import Loader
 
 from borealis_engine.contract.names import SUPERUSER
 from borealis_engine.contract.volume import Lsn, parse_lsn
@@ -113,6 +115,14 @@ class SqlAddress:
         )
 
 
+class AnyTextLoader(Loader):
+    """Decodes text leniently. The name of a database or role has the encoding of the session that has chosen it."""
+
+    def load(self, data: Buffer) -> str:
+        """Return the text, with an escape for each byte that is not valid UTF-8."""
+        return bytes(data).decode(errors="backslashreplace")
+
+
 class _WatchedCursor(psycopg.AsyncCursor[tuple[object, ...]]):
     """A cursor that reports an SQL statement which takes too long, naming the agent's task that runs it.
 
@@ -133,6 +143,8 @@ async def session(sql_address: SqlAddress, database: str = "postgres") -> AsyncI
         async with await _connect(sql_address, database) as connection:
             died = SessionLost
             connection.cursor_factory = _WatchedCursor
+            if not sql_address.plain:
+                connection.adapters.register_loader("name", AnyTextLoader)
             yield connection
     except (psycopg.OperationalError, psycopg.InterfaceError) as error:
         kind = died if error.sqlstate in _LOST else ServerDied

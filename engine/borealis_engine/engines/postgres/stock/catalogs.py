@@ -3,6 +3,8 @@
 Roles that cannot log in stay, because users' grants and memberships may depend on them.
 """
 
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from functools import partial
 from typing import Final
 
@@ -24,6 +26,14 @@ _FUNCTIONS: Final = """
     select oid::regprocedure::text from pg_proc
     where pronamespace = 'pg_catalog'::regnamespace and oid >= 16384 and proname ~ '^(borealis|aurora)_'
 """
+_PREPARED: Final = "select from pg_prepared_xacts where database = current_database()"
+_REMEMBER: Final = """
+    select set_config('export.name', datname, false) is null, set_config('export.open', datallowconn::text, false)
+    from pg_database where oid = %s
+"""
+_REVERT: Final = """
+    update pg_database set datname = current_setting('export.name'), datallowconn = current_setting('export.open')::bool
+"""
 _RECORDS: Final = "delete from pg_shseclabel where classoid = any(%s::regclass[])"
 _UNMARK: Final = "update pg_authid set rolsuper = false where rolname = any(%s) and rolsuper"
 # ALTER ROLE refuses to rename the session's own role, and there is no other superuser
@@ -31,14 +41,17 @@ _RENAME: Final = "update pg_authid set rolname = %s, rolpassword = %s where roln
 
 
 async def clean_database(connection: Session) -> list[str]:
-    """Drop the audit extension and Borealis's functions. Return those that stay because users' objects need them."""
+    """Drop the audit extension and Borealis's functions. Return those that stay because users may need them."""
     kept = list[str]()
     await _change(connection, f"drop extension if exists {AUDIT}")
-    for (function,) in await rows(connection, _FUNCTIONS):
+    functions = [str(function) for (function,) in await rows(connection, _FUNCTIONS)]
+    if await rows(connection, _PREPARED):  # DROP does not see the dependencies of objects that are not committed
+        return functions
+    for function in functions:
         try:
             await _change(connection, f"drop function {function}")
         except psycopg.errors.DependentObjectsStillExist:  # it is plain SQL, and works on any server
-            kept.append(str(function))
+            kept.append(function)
     return kept
 
 
@@ -55,9 +68,19 @@ async def clean_shared_catalogs(connection: Session) -> None:
             await _change(connection, f"alter role {role} nologin password null")
 
 
-async def admit_sessions(connection: Session, oid: int, *, is_allowed: bool) -> None:
-    """Set a database's ALLOW_CONNECTIONS. Its name may be in another encoding than the session's."""
-    await _change(connection, f"update pg_database set datallowconn = {is_allowed} where oid = {oid}")
+@asynccontextmanager
+async def admitting(connection: Session, oid: object) -> AsyncIterator[str]:
+    """Let a database accept sessions during the block, and yield a name for it that the driver can send.
+
+    Its own name may be in any encoding, so only the server handles it.
+    """
+    name = f"borealis_export_{oid}"
+    await rows(connection, _REMEMBER, (oid,))
+    await _change(connection, f"update pg_database set datname = '{name}', datallowconn = true where oid = {oid}")
+    try:
+        yield name
+    finally:
+        await _change(connection, f"{_REVERT} where oid = {oid}")
 
 
 async def rename_superuser(connection: Session, name: str, password: str) -> None:

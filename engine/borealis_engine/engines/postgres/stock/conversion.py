@@ -4,6 +4,7 @@ Invariant: users' objects, roles and privileges are unchanged, except that subsc
 """
 
 import asyncio
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Final
 
@@ -14,6 +15,7 @@ from borealis_engine.engines.postgres.extensions.descriptions import find_instal
 from borealis_engine.engines.postgres.server import PostgresServer
 from borealis_engine.engines.postgres.sql.collations import find_mismatches
 from borealis_engine.engines.postgres.sql.session import Session, SqlAddress, rows, session, sql_errors
+from borealis_engine.engines.postgres.statistics.culprits import decode_name
 from borealis_engine.engines.postgres.stock import catalogs
 from borealis_engine.engines.postgres.stock.files import make_stock
 from borealis_engine.engines.postgres.stock.needs import Needs
@@ -29,7 +31,7 @@ _DATABASES: Final = """
     where datname <> 'template0' and datconnlimit <> -2 order by datname
 """
 _UNQUOTABLE: Final = frozenset('"$`\\')  # pg_ctl passes its paths to a shell, in double quotes
-_WITHOUT_PASSWORD: Final = "select namesend(rolname) from pg_authid where rolcanlogin and rolpassword is null"
+_WITHOUT_PASSWORD: Final = "select rolname from pg_authid where rolcanlogin and rolpassword is null"
 
 
 class PostgresStockConversion:
@@ -46,7 +48,7 @@ class PostgresStockConversion:
         with sql_errors():
             async with session(address) as connection:
                 await connection.execute(catalogs.OWN_SESSION)
-                taken = await _read_names(connection, "select namesend(rolname) from pg_authid")
+                taken = await _read_names(connection, "select rolname from pg_authid")
                 superuser = choose_superuser(superuser, USUAL_NAMES, taken)
                 await needs.survey_server(connection)
                 await recovery.disable_subscriptions(address)
@@ -76,25 +78,24 @@ class PostgresStockConversion:
 
 async def _clean_databases(connection: Session, address: SqlAddress, needs: Needs) -> None:
     for oid, raw_name, is_open in await rows(connection, _DATABASES):
-        assert isinstance(oid, int)
-        database = _decode(raw_name)
-        if not is_open:
-            await catalogs.admit_sessions(connection, oid, is_allowed=True)
+        database = decode_name(raw_name)
+        is_reachable = bool(is_open) and database.encode() == raw_name
         try:
-            await _clean_database(address, database, needs)
+            async with nullcontext(database) if is_reachable else catalogs.admitting(connection, oid) as reached:
+                await _clean_database(address, reached, database, needs)
         except SessionLost:
             raise
         except ServerDied as error:  # such as a locale that this machine does not have
+            reason = " ".join(str(error).rpartition("FATAL:")[2].split())
             needs.warnings.append(
-                f"database {database} was exported, but not checked, and may still have the extension {catalogs.AUDIT}:"
-                f" {' '.join(str(error).split())}"
+                f"database {database} cannot be opened here: {reason} It was exported, but not checked, and may still "
+                f"have the extension {catalogs.AUDIT}"
             )
-        if not is_open:
-            await catalogs.admit_sessions(connection, oid, is_allowed=False)
 
 
-async def _clean_database(address: SqlAddress, database: str, needs: Needs) -> None:
-    async with session(address, database) as connection:
+async def _clean_database(address: SqlAddress, reached: str, database: str, needs: Needs) -> None:
+    """Clean the database that has the name `reached` at the moment, and the name `database` for the user."""
+    async with session(address, reached) as connection:
         await connection.execute(catalogs.OWN_SESSION)
         kept = await catalogs.clean_database(connection)
         await needs.survey_database(connection, database)
@@ -102,16 +103,10 @@ async def _clean_database(address: SqlAddress, database: str, needs: Needs) -> N
     needs.warnings += (f"in database {database}, {mismatch}" for mismatch in mismatches)
     if kept:
         needs.warnings.append(
-            f"in database {database}, your objects depend on {', '.join(kept)}, which pg_dump and pg_upgrade omit: "
-            "remove those calls, or move the functions out of pg_catalog"
+            f"in database {database}, your objects or prepared transactions may depend on {', '.join(kept)}, which "
+            "pg_dump and pg_upgrade omit: remove those calls, or move the functions out of pg_catalog"
         )
 
 
 async def _read_names(connection: Session, query: str) -> set[str]:
-    return {_decode(name) for (name,) in await rows(connection, query)}
-
-
-def _decode(name: object) -> str:
-    """Decode a name from a shared catalog, which has the encoding of the session that has created it."""
-    assert isinstance(name, bytes)
-    return name.decode(errors="replace")
+    return {str(name) for (name,) in await rows(connection, query)}

@@ -10,6 +10,8 @@ from borealis_engine.engines.postgres.extensions.parameters import add_parameter
 from borealis_engine.engines.postgres.settings import LIMITS
 from borealis_engine.engines.postgres.sql.records import Subject, read_records
 from borealis_engine.engines.postgres.sql.session import Session, parse_integer, rows
+from borealis_engine.engines.postgres.statistics.culprits import decode_name
+from borealis_engine.instance.sql_engine.stock_conversion import describe_prepared
 
 _EXTENSIONS: Final = """
     select extname, extversion, extname in (select name from pg_available_extensions) from pg_extension
@@ -22,6 +24,7 @@ _HAS_COMMIT_TIMES: Final = """
 """
 _SUBSCRIPTIONS: Final = "select subname from pg_subscription where subenabled order by 1"
 _RESTRICTIONS: Final = ("cron.enable_superuser_jobs",)  # parameters that only protect Borealis's own superuser
+_PREPARED: Final = "select textsend(gid) from pg_prepared_xacts order by prepared"
 _ORIGINS: Final = "select count(*) from pg_replication_origin"
 
 
@@ -48,6 +51,8 @@ class Needs:
             self.warnings.append(
                 f"these subscriptions were disabled, because their slots may have advanced: {', '.join(subscriptions)}"
             )
+        if prepared := [decode_name(name) for (name,) in await rows(connection, _PREPARED)]:
+            self.warnings.append(describe_prepared(prepared))
         if slots := [record.key for record in await read_records(connection, Subject.SLOT)]:
             self.parameters["wal_level"] = "logical"
             self.warnings.append(f"these replication slots were not exported: {', '.join(slots)}")
