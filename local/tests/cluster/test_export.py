@@ -95,7 +95,7 @@ def test_an_export_that_is_killed_at_each_step_continues(remains):
     directory = remains.home / "interrupted"
     subprocess.run([*AS_NOBODY, "mkdir", "--mode=755", directory], check=True)
     command, environment = render_export(remains.shop, directory, *remains.options)
-    for step in ("copying the page image: 100 %", "removing the accounts"):
+    for step in ("starting the recovery", "removing the accounts"):
         with subprocess.Popen(command, env=environment, cwd="/", stderr=subprocess.PIPE, text=True) as process:
             assert any(step in line for line in process.stderr)
             process.send_signal(signal.SIGSTOP)

@@ -74,6 +74,7 @@ class Download:
             with as_failed_attach():
                 await self._copy(image)
         await asyncio.to_thread(self._save, DownloadState(image=image.name, boot=read_boot_id()))
+        self._tell("starting the recovery")
 
     def _start_over(self, image: str) -> None:
         if self.path.exists():
