@@ -77,9 +77,7 @@ def _await_stored_image(cluster: Cluster, store: Path) -> None:
     loaded = cluster.flushed()
     while (newest := _find_newest_image(store)) < max(loaded, cluster.flushed() - FRESH):
         _await_next_image(cluster, store, newest)
-    now = time.time()
-    statuses = cluster.statuses()
-    cluster.until(lambda: statuses.is_backed_up(now), "the backup lacks commits", seconds=COMMAND_S)
+    cluster.await_backup(seconds=COMMAND_S)
 
 
 def _await_next_image(cluster: Cluster, store: Path, newest: int) -> None:

@@ -76,7 +76,7 @@ class TravelSoak(Soak):
         self.report.cycles += 1
         number = self.report.cycles
         book = self._folder / f"book-{number}.jsonl"
-        self._await_backup()
+        self._local.await_backup(seconds=IMAGE_S)
         with Load(self._local, self._workload, book, self.report.seed + number, rate=self.rate) as load:
             self._kill_writer()
             self._strike(time.monotonic() + self.load_s)
@@ -176,10 +176,6 @@ class TravelSoak(Soak):
             self._count("undo" if "undo" in target else "backtrack", *target.values())
         return path.rpartition("/")[2]
 
-    def _await_backup(self) -> None:
-        now = time.time()
-        self._local.until(lambda: self._statuses.is_backed_up(now), "the backup stays behind", seconds=IMAGE_S)
-
     def _restore(self, book: list[Attempt]) -> None:
         """Restore the backup to the time of a random commit in `book`, and verify the result."""
         moment = datetime.fromtimestamp(self._dice.choice(book).end + INSTANT, UTC)
@@ -187,7 +183,7 @@ class TravelSoak(Soak):
 
     def _name_backup(self, moment: datetime) -> Mapping[str, object]:
         """Wait until the backup is up to date, and return a `spec.source` that restores it to `moment`."""
-        self._await_backup()
+        self._local.await_backup(seconds=IMAGE_S)
         return {"backup": {"url": self._store.as_uri(), "cluster": NAME}, "time": render_time(moment)}
 
     def _clone(self, kind: str, source: Mapping[str, object], at: float) -> None:
