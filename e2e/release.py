@@ -52,13 +52,14 @@ class Release:
     def stopped(self) -> Iterator[None]:
         """Have no operator run during a block."""
         scale = ("scale", "deployment", "-n", NAMESPACE, "-l", SELECTOR, "--replicas")
-        replicas = len(self.pods())
+        form = "jsonpath={.items[0].spec.replicas}"  # after a rollout, terminating pods make the list of pods longer
+        replicas = self.kind.kubectl("get", "deployment", "-n", NAMESPACE, "-l", SELECTOR, "-o", form)
         self.kind.kubectl(*scale, "0")
         try:
             wait_until("no operator is left", lambda: not self.pods(), timeout=60)
             yield
         finally:
-            self.kind.kubectl(*scale, str(replicas))
+            self.kind.kubectl(*scale, replicas)
 
     def notes(self) -> str:
         """Return the notes that the chart prints after an installation."""
