@@ -122,6 +122,21 @@ async def test_without_space_on_the_storage_nodes_only_the_growth_of_files_fails
     assert await cached.run(FILL + "print(attempt(opened('sort.tmp'), 8))") == "done"
 
 
+async def test_a_refusal_is_reported_without_interruption_while_reads_evict_clean_pages(cached, monkeypatch):
+    monkeypatch.setattr(cache_keeper, "REFUSED_S", 0.5)
+    cached.store.failure = SpillRefused("the storage nodes are full")
+    assert await cached.run(FILL + f"print(attempt(opened('sort.tmp'), {2 * DISK}))") == "ENOSPC"
+    await cached.run(FILL + "fill(opened('journal/1'), 4)")
+    evicted = cached.cache.usage.evicted_pages
+    reading = asyncio.create_task(cached.run(f"read({FIRST!r}, 500)"))
+    refusals = {cached.cache.usage.refusal}
+    while cached.cache.usage.evicted_pages == evicted or not reading.done():
+        await asyncio.sleep(0)
+        refusals.add(cached.cache.usage.refusal)
+    await reading
+    assert refusals == {"changed pages cannot be spilled: the storage nodes are full"}
+
+
 async def test_the_cause_of_a_failed_write_is_kept_until_pages_are_spilled_again(cached, monkeypatch):
     """A server that aborts may delete files before the agent asks for the cause."""
     monkeypatch.setattr(cache_keeper, "REFUSED_S", 0.5)

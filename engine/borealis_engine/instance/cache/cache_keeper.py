@@ -80,7 +80,8 @@ class CacheKeeper:
         """Return why statements cannot enlarge files now; empty if they can."""
         if self._head.refusal != GrowthRefusal.NOTHING:
             return AT_LIMIT
-        if self._is_exhausted and self._disk.free < self._limits.own_reserve:
+        is_stuck = self._is_exhausted or self._is_spilling_refused  # evicting what was just read lets no file grow
+        if is_stuck and self._disk.free < self._limits.own_reserve:
             return self._spill_error or UNSPILLABLE
         return ""
 
@@ -199,6 +200,11 @@ class CacheKeeper:
         return must_wait and self._rounds < math.inf
 
     @property
+    def _is_spilling_refused(self) -> bool:
+        """Whether the storage nodes have refused pages for longer than writes wait for them."""
+        return time.monotonic() - self._refused_since > REFUSED_S
+
+    @property
     def _can_free_space(self) -> bool:
         return not all(keeper._is_exhausted for keeper in self._sharers)
 
@@ -300,7 +306,7 @@ class CacheKeeper:
         finally:
             if self._spilled.written > written:
                 self._note_upload()
-            self._is_exhausted = eviction.evicted == evicted and time.monotonic() - self._refused_since > REFUSED_S
+            self._is_exhausted = eviction.evicted == evicted and self._is_spilling_refused
 
     async def _avert_crash(self) -> bool:
         """Spill a few pages into the space that the storage nodes keep for the log. Return whether that has helped.
