@@ -190,6 +190,24 @@ async def test_the_image_of_a_vacuum_does_not_fit(pods, engine, remedy, disk):
 
 
 @pytest.mark.engine("postgresql")
+async def test_a_drop_frees_a_full_volume_soon_after_the_materializer_has_rebased(pods, engine, monkeypatch):
+    """In a large database, a re-base is slow, and the materializer skips the following ones for a long time."""
+    monkeypatch.setenv(ENV_CONSTANTS, json.dumps({**CONSTANTS, "instance.agent.imaging.own_rebase.TIME_SHARE": 1e-6}))
+    writer, maker = pods
+    await lead(writer)
+    await create_noise(writer, engine, "large", 80)
+    with small_disk(maker, 256):
+        await maker.start()
+        await await_image(writer, maker)
+        assert "pages will be evicted" in maker.log()
+        await make_full(writer)
+        await drop(writer, engine, "large")
+        await await_pages_below(maker, 25 * MIB)
+        await writer.until(lambda status: not status.full)
+        await maker.kill()
+
+
+@pytest.mark.engine("postgresql")
 async def test_small_disks_on_a_full_volume(pods):
     """An instance says why it cannot replay, and starts once there is space. A scan there needs none."""
     writer, maker = pods

@@ -334,7 +334,8 @@ class Imaging:
                 self._captured_at = time.monotonic()
                 captured = await self._capture_checked(point)
                 await self._note_capture(captured, began)
-                cut = await self._rebase.begin_cut() if self._rebase else None
+                may_be_last = self.pace.rests or self._is_full()
+                cut = await self._rebase.begin_cut(may_be_last=may_be_last) if self._rebase else None
                 image = CapturedImage(point=point, captured=captured, cut=cut, paused=time.monotonic() - began)
                 self._publishing = asyncio.create_task(self._publish(image))
                 self.problem = NO_SPACE if self.is_refused else ""

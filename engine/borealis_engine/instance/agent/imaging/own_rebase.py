@@ -21,7 +21,7 @@ from borealis_engine.volume.client.errors import BlobUnavailable
 from borealis_engine.volume.proto.manifest import Manifest, ManifestMalformed
 
 log = logging.getLogger(__name__)
-TIME_SHARE: Final = 0.1  # maximum fraction of the time spent re-basing while nothing is spilled
+TIME_SHARE: Final = 0.1  # maximum fraction of the time spent re-basing under load, while nothing is spilled
 
 
 class OwnRebase:
@@ -53,16 +53,17 @@ class OwnRebase:
             return False  # such as those of files that no image has
         return log_rests or usage.spilled > usage.size
 
-    async def begin_cut(self) -> WriteCut | None:
+    async def begin_cut(self, *, may_be_last: bool) -> WriteCut | None:
         """Start tracking the pages that change after a page image was made, so that the disk cache can switch to it.
 
-        Return None if the cache has no need to switch.
+        Return None if the cache has no need to switch, or can wait for the next image. It cannot if `may_be_last` says
+        that writes have stopped: the older image would stay on the volume, with the tables that were dropped since.
         """
         cache = self._cache
         self._spilled_pages = cache.usage.spilled_pages
         if not cache.wants_rebase and not (cache.image is not None and self._copies_on_write()):
             return None
-        if not cache.usage.spilled and time.monotonic() < self._rests_until:
+        if not (may_be_last or cache.usage.spilled) and time.monotonic() < self._rests_until:
             return None
         return await cache.begin_cut(exact=True)
 
