@@ -32,6 +32,7 @@ pytestmark = [pytest.mark.postgres, pytest.mark.long]
 MIB = 1 << 20
 LEASE_S = 10.0
 ROWS = 8 * 1024  # of one commit, which has 8 MiB
+TOO_MUCH_MIB = 60  # spilled, so that the image does not fit in `resync_until_full` even if a compaction frees space
 CONSTANTS = {
     **HURRIED,
     "instance.agent.writer.free_space.MEMORY_S": 2.0,
@@ -159,7 +160,7 @@ async def pods(folder, engine, monkeypatch, request):
 @pytest.mark.parametrize("pods", [1, 6], indirect=True)
 async def test_a_resynchronization_that_does_not_fit_completes_on_a_larger_volume(pods):
     await pods.strand()
-    await pods.spill(60 if len(pods.numbers) == 1 else 120)  # each of six nodes gets half of the image
+    await pods.spill(TOO_MUCH_MIB * (1 if len(pods.numbers) == 1 else 2))  # each of six nodes gets half
     expected = await pods.read()
     await pods.resync_until_full()
     await pods.finish_resync()
@@ -168,7 +169,7 @@ async def test_a_resynchronization_that_does_not_fit_completes_on_a_larger_volum
 
 @pytest.mark.engine("mysql")
 async def test_the_pages_stay_although_a_diverged_replica_has_replayed_past_them(pods):
-    await pods.spill(60)
+    await pods.spill(TOO_MUCH_MIB)
     await run_unlogged(pods.writer, "update app.noise set s = 'only the writer has this' where i = 1")
     await run_unlogged(pods.writer, "create view app.unlogged as select 1")
 
@@ -187,7 +188,7 @@ async def test_the_pages_stay_although_a_diverged_replica_has_replayed_past_them
 
 async def test_the_shutdown_waits_for_space_for_its_dirty_buffers(pods):
     await pods.strand()
-    await pods.spill()
+    await pods.spill(TOO_MUCH_MIB)
     while not (await pods.writer.until(lambda status: not status.full)).cache.refusal:
         await pods.leave_free(choose_refusal_mark(0, 0) - MIB)
         await pods.attempt(pods.insert())
@@ -201,13 +202,13 @@ async def test_the_shutdown_waits_for_space_for_its_dirty_buffers(pods):
 @pytest.mark.engine("postgresql")
 async def test_the_pages_outlast_a_silent_agent_and_a_restart_of_the_storage_node(pods):
     await pods.strand()
-    await pods.spill()
+    await pods.spill(TOO_MUCH_MIB)
     expected = await pods.read()
     await pods.resync_until_full()
     await pods.finish_shutdown()
     await pods.writer.kill()
     protected = (await pods.nodes.status(0)).protected_bytes
-    assert protected > 30 * MIB  # 40 MiB of pages, compressed
+    assert protected > TOO_MUCH_MIB * MIB * 3 / 4  # the pages are compressed
     await pods.nodes.kill(0)
     await pods.nodes.start(0, format_disk=False)
     await pods.leave_free(choose_yield_mark(0, 0) - MIB)
