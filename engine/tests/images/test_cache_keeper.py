@@ -127,6 +127,7 @@ async def test_a_refusal_is_reported_without_interruption_while_reads_evict_clea
     cached.store.failure = SpillRefused("the storage nodes are full")
     assert await cached.run(FILL + f"print(attempt(opened('sort.tmp'), {2 * DISK}))") == "ENOSPC"
     await cached.run(FILL + "fill(opened('journal/1'), 4)")
+    await eventually(lambda: cached.cache.usage.refusal, seconds=60)  # once the keeper has measured the disk again
     evicted = cached.cache.usage.evicted_pages
     reading = asyncio.create_task(cached.run(f"read({FIRST!r}, 500)"))
     refusals = {cached.cache.usage.refusal}
