@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, ClassVar, Final, Generic, Self, TypeVar
+from typing import Any, ClassVar, Final, Self
 
 from borealis_engine.contract.engines import POSTGRESQL, EngineProfile
 from borealis_engine.contract.status import Role
@@ -32,10 +32,9 @@ MATERIALIZER: Final = "borealis-materializer"
 MERGE: Final = "application/merge-patch+json"
 _CLUSTERS: Final = f"{clusters.GROUP}/namespaces/default/dbclusters"
 _PODS: Final = "/api/v1/namespaces/default/pods"
-D = TypeVar("D")  # address and credentials, as the driver of an engine takes them
 
 
-class MeasuredCluster(LocalCluster, ABC, Generic[D]):
+class MeasuredCluster[D](LocalCluster, ABC):
     """A cluster of any engine."""
 
     engine: ClassVar[EngineProfile]

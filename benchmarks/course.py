@@ -34,7 +34,7 @@ class Group:
 class Course:
     """One run of some parts. The start of shared servers counts for the next part, and their end for the last one."""
 
-    def __init__(self, parts: Sequence[str], say: Say, save: Callable[["Course"], None]) -> None:
+    def __init__(self, parts: Sequence[str], say: Say, save: Callable[[Course], None]) -> None:
         self.figures: dict[str, Results] = {}  # by part
         self.seconds: dict[str, float] = {}
         self.failures: dict[str, str] = {}

@@ -85,7 +85,7 @@ class PagedWorld(FakeWorld):
             lots.extend(placement.draw(f"{blob:064x}", key, 1) for blob in range(len(lots), blobs))
         weights = [weight for *_, weight in nodes]
         for lots_of_one in zip(*(self._lots[key][len(chosen) : blobs] for _, key, _ in nodes), strict=True):
-            weighted = [*map(mul, lots_of_one, weights)]
+            weighted = [*map(mul, lots_of_one, weights, strict=True)]
             chosen.append(nodes[weighted.index(max(weighted))][0])
         return chosen
 

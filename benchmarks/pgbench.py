@@ -37,7 +37,7 @@ class Database:
     password: str = ""
     sslmode: str = "disable"
 
-    def connect(self) -> "psycopg.Connection[tuple[object, ...]]":
+    def connect(self) -> psycopg.Connection[tuple[object, ...]]:
         """Open a connection in autocommit mode."""
         return psycopg.connect(self.conninfo, password=self.password or None, autocommit=True, connect_timeout=10)
 

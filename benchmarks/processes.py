@@ -60,13 +60,13 @@ def start(
     log: Path,
     account: Account | None = None,
     env: Mapping[str, str] | None = None,
-) -> "subprocess.Popen[bytes]":
+) -> subprocess.Popen[bytes]:
     """Start a server whose output is appended to `log`."""
     with log.open("ab") as file:
         return _spawn(command, cwd=cwd, account=account, env=env, stdout=file.fileno(), stderr=file.fileno())
 
 
-def end(process: "subprocess.Popen[bytes]", signum: signal.Signals = signal.SIGINT) -> None:
+def end(process: subprocess.Popen[bytes], signum: signal.Signals = signal.SIGINT) -> None:
     """Send `signum` to a process, and SIGKILL if it has not ended after STOP_S."""
     if process.poll() is None:
         process.send_signal(signum)
@@ -99,7 +99,7 @@ def _spawn(
     env: Mapping[str, str] | None,
     stdout: int,
     stderr: int,
-) -> "subprocess.Popen[bytes]":
+) -> subprocess.Popen[bytes]:
     return subprocess.Popen(
         command,
         cwd=cwd,

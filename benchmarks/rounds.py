@@ -10,15 +10,14 @@ import statistics
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 from benchmarks.processes import BenchmarkFailed
 
-Say: TypeAlias = Callable[[str], None]
-Results: TypeAlias = Mapping[str, str | float]
-Turn: TypeAlias = Mapping[str, float]  # the figures of one turn, by their names
-T = TypeVar("T")
-Bound: TypeAlias = Callable[[T], AbstractContextManager[None]]  # turns the peer into the bound during a block
+type Say = Callable[[str], None]
+type Results = Mapping[str, str | float]
+type Turn = Mapping[str, float]  # the figures of one turn, by their names
+type Bound[T] = Callable[[T], AbstractContextManager[None]]  # turns the peer into the bound during a block
 MOST_CONTROL: Final = 1.15  # of a conclusive comparison
 
 
@@ -38,7 +37,7 @@ class ComparedRound:
         return find_factor(self.before[name], self.after[name])
 
 
-def compare(
+def compare[T](
     key: str,
     ours: T,
     peer: T,

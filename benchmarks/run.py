@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from borealis_engine.engines.postgres.binaries import Binaries
 from borealis_engine.service.host.account import Account
@@ -16,7 +16,6 @@ from benchmarks.processes import BenchmarkFailed
 from benchmarks.rounds import Bound, Say, Turn, compare
 from benchmarks.settling import have_readers
 
-T = TypeVar("T")
 # On a disk that it shares with its Kubernetes node, an instance would leave 16 % free and evict pages.
 # The size exceeds the machine's free space, so local mode gives it a plain directory, as the stock servers have
 OWN_DISKS: Final = {"instance": {"scratch": {"size": "100Ti"}}}
@@ -102,7 +101,7 @@ class Run:
         finally:
             shutil.rmtree(folder, ignore_errors=True)
 
-    def compare(
+    def compare[T](
         self, key: str, ours: T, peer: T, take_turn: Callable[[T], Turn], bound: Bound[T] | None = None
     ) -> dict[str, float]:
         """Call `rounds.compare` with this run's number of rounds."""

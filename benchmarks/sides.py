@@ -3,15 +3,13 @@
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Generic, Protocol, Self, TypeVar
+from typing import Protocol, Self
 
 from benchmarks import machine
 from benchmarks.cluster import MeasuredCluster
 from benchmarks.rounds import Turn
 from benchmarks.settling import await_idle
 from benchmarks.usage import Meter
-
-D = TypeVar("D")  # address and credentials, as the driver of an engine takes them
 
 
 class LoadResult(Protocol):
@@ -27,8 +25,8 @@ class LoadResult(Protocol):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Side(Generic[D]):
-    """A writer with its replicas."""
+class Side[D]:
+    """A writer with its replicas. `D` is an address with credentials, as the driver of an engine takes them."""
 
     writer: D
     replicas: Sequence[D]

@@ -11,13 +11,13 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from itertools import chain, pairwise, repeat
-from typing import Final, Generic
+from typing import Final
 
 from benchmarks.production.setting import Setting
 from benchmarks.rounds import MOST_CONTROL, Bound, Results, Turn, find_factor, summarise
 from benchmarks.run import Run
 from benchmarks.settling import await_materializer
-from benchmarks.sides import D, Side
+from benchmarks.sides import Side
 from benchmarks.usage import Meter
 
 LONGER: Final = 6  # a window, as a multiple of a turn
@@ -28,7 +28,7 @@ STORAGE_MEMORY: Final = 128 << 20  # what the operator requests for a storage no
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class SteadyLoad(Generic[D]):
+class SteadyLoad[D]:
     """A load for the writer of either side."""
 
     running: Callable[[D], AbstractContextManager[None]]
@@ -42,7 +42,7 @@ def choose_window(run: Run) -> float:
     return LONGER * run.size.seconds
 
 
-def compare_steady(
+def compare_steady[D](
     run: Run, setting: Setting, key: str, sides: tuple[Side[D], Side[D]], load: SteadyLoad[D], bound: Bound[Side[D]]
 ) -> Results:
     """Return the ratios of the sides' windows, and that of the bound, which runs alone afterwards."""
@@ -97,7 +97,7 @@ def take_rounds(
     return our_windows, their_windows
 
 
-def _take_windows(side: Side[D], load: SteadyLoad[D], lengths: Iterable[float]) -> Iterator[Turn]:
+def _take_windows[D](side: Side[D], load: SteadyLoad[D], lengths: Iterable[float]) -> Iterator[Turn]:
     """Yield the commits a second that the slowest server has replayed, and the CPU time of all servers for one."""
     asked = began = time.monotonic()
     counted = side.replicas if load.counts_replicas and side.cluster is None else ()
@@ -120,7 +120,7 @@ def _take_windows(side: Side[D], load: SteadyLoad[D], lengths: Iterable[float]) 
         began = ended
 
 
-def _await_servers(side: Side[D]) -> None:
+def _await_servers[D](side: Side[D]) -> None:
     """Wait until the replicas and the materializer have replayed the log of this moment."""
     with ThreadPoolExecutor(1) as thread:
         replayed = thread.submit(side.await_replay, side.writer, *side.replicas)

@@ -4,11 +4,8 @@ import re
 import subprocess
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import TypeVar
 
 from borealis_engine.testing.waiting import DeadlinePassed, eventually_sync
-
-T = TypeVar("T")
 
 ROOT = Path(__file__).resolve().parent.parent
 OUT = ROOT / "e2e" / "out"
@@ -44,7 +41,7 @@ def run(
     return done.stdout
 
 
-def wait_until(what: str, look: Callable[[], T | None], *, timeout: float, every: float = 0.25) -> T:
+def wait_until[T](what: str, look: Callable[[], T | None], *, timeout: float, every: float = 0.25) -> T:
     """Return the first result of `look` that is neither None nor False. A command that fails is tried again."""
     last = ""
 

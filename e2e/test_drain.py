@@ -63,7 +63,7 @@ def test_all_workers_drained(
 
 
 @contextmanager
-def _draining(cluster: Kind, logs: Mapping[str, Path]) -> "Iterator[Sequence[subprocess.Popen[bytes]]]":
+def _draining(cluster: Kind, logs: Mapping[str, Path]) -> Iterator[Sequence[subprocess.Popen[bytes]]]:
     """Run `kubectl drain` for each node at once, each with its log. In the end, stop them and uncordon the nodes."""
     with ExitStack() as stack:
         stack.callback(cluster.kubectl, "uncordon", *logs)

@@ -89,7 +89,7 @@ class ClientPod:
         return self.python(scripts.ASK, url, *statements, timeout=timeout).strip()
 
     @contextmanager
-    def converse(self, script: str, *arguments: str) -> "Iterator[subprocess.Popen[str]]":
+    def converse(self, script: str, *arguments: str) -> Iterator[subprocess.Popen[str]]:
         """Run a Python script that prints `open` and then reads its standard input; yield the process."""
         command = self.kind.kubectl_command("exec", "-i", self.pod, "--", "python", "-u", "-c", script, *arguments)
         pipe = subprocess.PIPE
@@ -137,7 +137,7 @@ class Ledger:
     def _summarise(self, output: str) -> dict[str, Any]:
         return dict(json.loads(output))
 
-    def __enter__(self) -> "Ledger":
+    def __enter__(self) -> Ledger:
         self._pid = self.client.shell(START, self._book, *self._command()).strip()
         with ExitStack() as failed:
             failed.push(self)

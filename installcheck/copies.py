@@ -74,7 +74,7 @@ class Copies:
         assert not done.returncode, done.stderr
         return [line for line in done.stdout.split("\n") if not line.startswith(_VARYING)]
 
-    def _run(self, program: str, uri: str, *words: str) -> "subprocess.CompletedProcess[str]":
+    def _run(self, program: str, uri: str, *words: str) -> subprocess.CompletedProcess[str]:
         """Run a client program as the superuser, on the suite's database at the address of `uri`."""
         address = urlsplit(uri)
         where = [f"--host={address.hostname}", f"--port={address.port}", f"--username={ROLE}"]

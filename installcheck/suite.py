@@ -27,7 +27,7 @@ def count(output: str) -> tuple[int, int]:
 
 def run_suite(
     name: str, local: LocalCluster, binaries: Binaries, suites: Suites, password: str
-) -> "subprocess.CompletedProcess[str]":
+) -> subprocess.CompletedProcess[str]:
     """Run one suite as pg_regress does against a running server. ROLE has to be a superuser with this password."""
     address = local.borealis("local", "uri", "--cluster", local.name).rpartition("@")[2].partition("/")[0]
     host, _, port = address.partition(":")
@@ -37,7 +37,7 @@ def run_suite(
 
 def run_pg_regress(
     name: str, place: Path, binaries: Binaries, suites: Suites, login: Mapping[str, str]
-) -> "subprocess.CompletedProcess[str]":
+) -> subprocess.CompletedProcess[str]:
     """Run one suite on the server that libpq's variables in `login` name. The results go to NAME.out in `place`."""
     account = choose_account()
     output = place / f"{name}.out"
@@ -60,7 +60,7 @@ def run_pg_regress(
     )
 
 
-def judge(name: str, done: "subprocess.CompletedProcess[str]", place: Path) -> tuple[int, int]:
+def judge(name: str, done: subprocess.CompletedProcess[str], place: Path) -> tuple[int, int]:
     """Print the differences of a run, and return how many tests passed and failed."""
     passed, failed = count(done.stdout)
     say(done.stdout if failed or done.returncode else f"{name}: {passed} passed")

@@ -22,7 +22,7 @@ class ProxiedLoad:
 
 
 @contextmanager
-def committing(connect: Callable[[], "psycopg.Connection[Any]"]) -> Iterator[ProxiedLoad]:
+def committing(connect: Callable[[], psycopg.Connection[Any]]) -> Iterator[ProxiedLoad]:
     """Create table `proxied`, and insert rows until the block ends."""
     load = ProxiedLoad()
     ids = itertools.count()

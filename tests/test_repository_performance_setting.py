@@ -59,7 +59,7 @@ def test_each_kind_of_flush_is_delayed(separated, tmp_path):
 def test_reads_and_writes_share_one_budget_and_can_use_all_of_it(reads, writes):
     done = 3000, 3000
     for _ in range(2):
-        done = tuple(map(min, (reads, writes), budget.divide(3000, *done)))
+        done = tuple(map(min, (reads, writes), budget.divide(3000, *done), strict=True))
     assert sum(done) == pytest.approx(3000, rel=0.05)
 
 

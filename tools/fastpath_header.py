@@ -11,10 +11,9 @@ import sys
 from collections.abc import Iterator, Mapping, Sequence
 from hashlib import sha256
 from pathlib import Path
-from typing import TypeAlias
 from unittest.mock import MagicMock
 
-Constant: TypeAlias = int | float | bytes
+type Constant = int | float | bytes
 
 
 def constants() -> Mapping[str, Constant]:

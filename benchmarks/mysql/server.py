@@ -2,13 +2,13 @@
 
 import re
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import pymysql
 
 from benchmarks.processes import COMMAND_S, BenchmarkFailed
 
-Session: TypeAlias = "pymysql.Connection[Any]"
+type Session = "pymysql.Connection[Any]"
 FOLLOW_S: Final = 600  # for which a replica may be behind
 
 

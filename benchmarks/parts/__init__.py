@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from benchmarks.course import Course, Group
 from benchmarks.parts import (
@@ -37,7 +37,7 @@ from benchmarks.rounds import Results
 from benchmarks.run import Run
 
 # The parts that share servers, what measures them, and their seconds on two cores in the default size
-Entry: TypeAlias = tuple[tuple[str, ...], Callable[[Run, Course], None], int]
+type Entry = tuple[tuple[str, ...], Callable[[Run, Course], None], int]
 
 
 def _alone(part: str, measure: Callable[[Run], Results], seconds: int) -> Entry:

@@ -7,7 +7,7 @@ of the reader, and is 0 if the reader was first.
 
 import time
 from concurrent.futures import ThreadPoolExecutor
-from typing import Final, TypeAlias
+from typing import Final
 
 import psycopg
 
@@ -16,8 +16,8 @@ from benchmarks.processes import BenchmarkFailed
 from benchmarks.rounds import Results, Turn, percentile
 from benchmarks.run import Run
 
-Connection: TypeAlias = "psycopg.Connection[tuple[object, ...]]"
-Pair: TypeAlias = tuple[Database, Database]  # a writer and its replica
+type Connection = "psycopg.Connection[tuple[object, ...]]"
+type Pair = tuple[Database, Database]  # a writer and its replica
 RATE: Final = 500  # commits a second
 LIMIT_S: Final = 10.0
 PAUSE_S: Final = 0.03  # between probes

@@ -39,7 +39,7 @@ class DiskWork(NamedTuple):
     read_bytes: float
     written_bytes: float
 
-    def rates_since(self, before: "DiskWork", seconds: float) -> "DiskWork":
+    def rates_since(self, before: DiskWork, seconds: float) -> DiskWork:
         """Return the work of a second since an earlier count."""
         return DiskWork(*((now - then) / seconds for now, then in zip(self, before, strict=True)))
 

@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from borealis_engine.instance.sql_engine.setup import DEFAULT_BUFFERS
 
@@ -18,12 +18,11 @@ from benchmarks.production.placement import hold_pods, place_until
 from benchmarks.production.zones import Zones, separating
 from benchmarks.rounds import Bound, Turn
 from benchmarks.run import Run
-from benchmarks.sides import D, LoadResult, Side
+from benchmarks.sides import LoadResult, Side
 
 MEMORY: Final = 4 * DEFAULT_BUFFERS  # bytes of each database server, for its processes and its page cache
 DIRTY: Final = MEMORY // 5  # bytes: Linux's vm.dirty_ratio on a machine with that memory
 TOLERANCE: Final = 1.15  # of a disk's budget over a whole turn, because the limits follow the load with a delay
-C = TypeVar("C", bound=MeasuredCluster[Any])
 
 
 class Setting:
@@ -37,7 +36,7 @@ class Setting:
         self._stack = stack
 
     @contextmanager
-    def cluster(self, kind: type[C]) -> Iterator[C]:
+    def cluster[C: MeasuredCluster[Any]](self, kind: type[C]) -> Iterator[C]:
         """Run a cluster without readers during the block."""
         self._run.say("starting Borealis, each pod on a disk of its own")
         root = self._run.scratch / f"production-{kind.engine.name}"
@@ -91,7 +90,7 @@ class Setting:
         with budget.limiting(mounted, self._most):
             yield
 
-    def compare(
+    def compare[D](
         self, key: str, sides: tuple[Side[D], Side[D]], take_turn: Callable[[Side[D]], Turn], bound: Bound[Side[D]]
     ) -> dict[str, float]:
         """Compare both sides with limited disks, after one turn each that fills their caches."""
@@ -100,7 +99,7 @@ class Setting:
                 take_turn(side)
             return self._run.compare(key, *sides, take_turn, bound=bound)
 
-    def take_turn(self, side: Side[D], load: Callable[[D], LoadResult]) -> Turn:
+    def take_turn[D](self, side: Side[D], load: Callable[[D], LoadResult]) -> Turn:
         """Return the figures of `Side.take_turn`, and the operations a second of the busiest disk."""
         busiest = self.watch()
         return side.take_turn(load, lambda: {"iops": busiest()})

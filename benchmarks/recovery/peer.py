@@ -67,7 +67,7 @@ class StockServer:
         source = f"--dbname={self.database.conninfo}"
         self.call("pg_basebackup", *stock.FAST_BACKUP, source, f"--pgdata={folder / 'data'}", *words)
 
-    def start_standby(self, primary: "StockServer") -> None:
+    def start_standby(self, primary: StockServer) -> None:
         """Copy a primary, and stream from it."""
         primary.back_up(self.folder, "--write-recovery-conf")
         self.start({})

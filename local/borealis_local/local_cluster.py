@@ -177,7 +177,7 @@ class LocalCluster:
                 process.terminate()
 
     @contextmanager
-    def ledger(self, *, rate: int = STEADY_RATE, uri: str = "") -> Iterator["LedgerRun"]:
+    def ledger(self, *, rate: int = STEADY_RATE, uri: str = "") -> Iterator[LedgerRun]:
         """Run the ledger test workload during the block, against `uri` or else the writer endpoint."""
         with tempfile.TemporaryDirectory(dir=self.scratch) as directory:
             ledger = self.start_ledger(Path(directory, "book.jsonl"), rate=rate, uri=uri)
@@ -187,7 +187,7 @@ class LocalCluster:
             finally:
                 ledger.stop()
 
-    def start_ledger(self, book: Path, *, rate: int = 0, uri: str = "") -> "LedgerRun":
+    def start_ledger(self, book: Path, *, rate: int = 0, uri: str = "") -> LedgerRun:
         """Start the ledger workload, which records its commits in the new file `book`. A `rate` of 0 is unlimited."""
         program = str(Path(sys.executable).with_name("borealis"))
         words = ["ledger", "run", "--url", uri or self.uri(), "--book", str(book)]
@@ -203,7 +203,7 @@ class LedgerRun:
 
     local: LocalCluster
     book: Path
-    process: "subprocess.Popen[bytes]"
+    process: subprocess.Popen[bytes]
 
     def await_commit(self, *, since: float) -> None:
         """Wait until a commit that began after `since` (seconds since the epoch) is acknowledged."""

@@ -126,6 +126,6 @@ def _revise(text: str) -> str:
     """
     try:
         config = VolumeConfig.from_json(text)
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         return text
     return replace(config, revision=config.revision + 1).to_json()

@@ -6,7 +6,7 @@ import ssl
 import tempfile
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from borealis_engine.contract import names
 from borealis_engine.contract.status import InstanceStatus, StorageStatus
@@ -15,7 +15,6 @@ from borealis_manage.kube.client import ApiClient
 CORE: Final = "/api/v1/namespaces/default"
 TIMEOUT_S: Final = 5.0
 FILES: Final = ("ca.crt", "tls.crt", "tls.key")
-S = TypeVar("S", StorageStatus, InstanceStatus)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -27,7 +26,7 @@ class StatusReader:
     context: ssl.SSLContext
 
     @classmethod
-    def of(cls, client: ApiClient, cluster: str, role: str = names.ROLE_INSTANCE) -> "StatusReader":
+    def of(cls, client: ApiClient, cluster: str, role: str = names.ROLE_INSTANCE) -> StatusReader:
         """Return a StatusReader for `cluster`. It authenticates to the pods with the client certificate of `role`."""
         secret = client.request("GET", f"{CORE}/secrets/{cluster}-tls-{role}")["data"]
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -56,7 +55,7 @@ class StatusReader:
         """Return whether the backup has all commits up to a time, in seconds since 1970."""
         return any(each.backup and each.backup.latest > until for each in self.materializers())
 
-    def _ask(self, component: str, kind: type[S]) -> list[S]:
+    def _ask[S: (StorageStatus, InstanceStatus)](self, component: str, kind: type[S]) -> list[S]:
         labels = f"borealis.dev%2Fcluster%3D{self.cluster}%2Cborealis.dev%2Fcomponent%3D{component}"
         pods = self.client.items(f"{CORE}/pods?labelSelector={labels}")
         found = (self._get((pod.get("status") or {}).get("podIP", "")) for pod in pods)
@@ -69,7 +68,7 @@ class StatusReader:
             connection.request("GET", "/status")
             reply = connection.getresponse()
             return reply.read() if reply.status == http.HTTPStatus.OK else b""
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return b""
         finally:
             connection.close()

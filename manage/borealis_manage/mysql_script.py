@@ -19,7 +19,6 @@ _GBK: Final = (rb"\x81-\xfe", rb"\x40-\x7e\x80-\xfe")
 _BIG5: Final = (rb"\xa1-\xf9", rb"\x40-\x7e\xa1-\xfe")
 DOUBLE_BYTES: Final = {"sjis": _SHIFT_JIS, "cp932": _SHIFT_JIS, "gbk": _GBK, "gb18030": _GBK, "big5": _BIG5}
 _FLAGS: Final = re.IGNORECASE | re.DOTALL
-# Atomic groups, because Python before 3.11.5 gets possessive repeats of groups wrong.
 # `/*!` begins code. MariaDB's line about its sandbox looks like code for a version that never comes.
 _COMMENT: Final = rb"(?:--(?=\s)|\#)[^\n]*+\n|/\*(?!!(?!999999))(?>(?:[^*]++|\*(?!/))*)\*/"
 _BLANK: Final = re.compile(rb"(?>(?:[\s\x1a]++|\xef\xbb\xbf|--[^\n]*+\n|%s)*)" % _COMMENT)

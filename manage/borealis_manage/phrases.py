@@ -5,7 +5,6 @@ Each front end renders the references: the command as flags and command lines, a
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TypeAlias
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,10 +30,10 @@ class Action:
         return f"`{' '.join(filter(None, (self.name, self.subject, str(self.argument))))}`"
 
 
-Reference: TypeAlias = Argument | Action
-Parts: TypeAlias = tuple[str | Reference, ...]
-Phrase: TypeAlias = str | Parts
-Spelling: TypeAlias = Callable[[Reference], str]
+type Reference = Argument | Action
+type Parts = tuple[str | Reference, ...]
+type Phrase = str | Parts
+type Spelling = Callable[[Reference], str]
 
 
 def list_parts(phrase: Phrase) -> Parts:

@@ -4,12 +4,12 @@ import argparse
 import inspect
 from collections import Counter
 from collections.abc import Iterator
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from tools.markdown_blocks import join_paragraphs, quote_names, render_table
 from tools.reference.programs import list_subcommands, list_subparsers, load_parsers
 
-Row: TypeAlias = tuple[str, str, str]  # an argument or option, its default, and its meaning
+type Row = tuple[str, str, str]  # an argument or option, its default, and its meaning
 _HEAD: Final = ("argument or option", "default", "meaning")
 _SHARED: Final = 6  # an option that this many commands have is explained once
 

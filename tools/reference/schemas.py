@@ -2,11 +2,11 @@
 
 import json
 from collections.abc import Iterator, Mapping
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from tools.markdown_blocks import quote_names
 
-Schema: TypeAlias = Mapping[str, Any]
+type Schema = Mapping[str, Any]
 _RANGES: Final = (
     ("minimum", "maximum", ""),
     ("minLength", "maxLength", " characters"),

@@ -52,7 +52,7 @@ class WrappedRing(Extensible):
         return json.dumps(render_value(self), separators=(",", ":"))
 
     @classmethod
-    def from_json(cls, text: str | bytes) -> "WrappedRing":
+    def from_json(cls, text: str | bytes) -> WrappedRing:
         """Parse the output of `to_json`. Raise TypeError or ValueError for anything else."""
         return parse_value(cls, json.loads(text))
 

@@ -10,12 +10,11 @@ import json
 from collections.abc import Callable, Container, Iterable, Mapping
 from dataclasses import asdict, dataclass, field, fields, is_dataclass
 from enum import EnumType
-from typing import Any, Final, Self, TypeVar
+from typing import Any, Final, Self
 
 import cattrs
 from cattrs.gen import make_dict_structure_fn
 
-T = TypeVar("T")
 REQUIRED: Final = "required"
 _UNKNOWN: Final = "unknown"
 
@@ -73,7 +72,7 @@ def add_unknown(raw: Mapping[str, Any], unknown: str) -> dict[str, Any]:
     return {**raw, **json.loads(unknown)} if unknown else dict(raw)
 
 
-def parse_value(kind: type[T], raw: Mapping[str, Any]) -> T:
+def parse_value[T](kind: type[T], raw: Mapping[str, Any]) -> T:
     """Parse a JSON object into the dataclass `kind`. Each `Extensible` in it keeps its unknown fields.
 
     Field types determine the conversion to tuples, enums and dataclasses. Raise FormatTooNew as `find_unknown` does,

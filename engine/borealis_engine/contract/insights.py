@@ -9,7 +9,7 @@ import zlib
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Any, Final, NamedTuple, Self, TypeAlias
+from typing import Any, Final, NamedTuple, Self
 
 from borealis_engine.contract.formats import JsonValue
 
@@ -22,7 +22,7 @@ KEPT_S: Final = 86400
 RANKINGS: Final = ("waits", "statements", "users", "databases")  # fields of `contract.load.Load`
 TOKEN_HEADER: Final = "X-Borealis-Token"  # the API server's proxy removes `Authorization`
 # STEPS numbers, with None for gaps. A narrower type would make the parser check every element
-Series: TypeAlias = list[Any]
+type Series = list[Any]
 
 
 class Figure(StrEnum):
@@ -57,7 +57,7 @@ class ChunkName(NamedTuple):
     version: int
 
     @classmethod
-    def parse(cls, text: str) -> "ChunkName":
+    def parse(cls, text: str) -> ChunkName:
         """Parse the string form of a chunk name. Raise ValueError for any other text."""
         start, source, version = map(int, text.split("-"))
         name = cls(start, source, version)

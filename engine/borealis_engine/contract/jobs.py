@@ -48,7 +48,7 @@ class JobMessage:
         try:
             found = json.loads(line)
             return cls(MessageKind(found["job"]), found["text"], found["error"])
-        except (KeyError, TypeError, ValueError):
+        except KeyError, TypeError, ValueError:
             return None
 
 

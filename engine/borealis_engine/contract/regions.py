@@ -51,7 +51,7 @@ UNFIT_MESSAGES: Final[Mapping[str, str]] = {
 }
 
 
-def read_unfit_reason(region: "GlobalConfig | RegionReport | None") -> str:
+def read_unfit_reason(region: GlobalConfig | RegionReport | None) -> str:
     """Return why a region cannot become the primary, as an `UnfitReason`; empty if it can, or the reason is unknown.
 
     Older releases send only the message, from which the code is derived.
@@ -149,7 +149,7 @@ class Tip(JsonValue):
     salt: str = ""
     end: int = 0  # 0: there is no log
 
-    def matches(self, other: "Tip") -> bool:
+    def matches(self, other: Tip) -> bool:
         """Return whether both tips identify the same log.
 
         A missing salt matches any salt, because storage nodes of release 0.1.0 dropped salts. That release had no

@@ -65,7 +65,7 @@ class TransactionReference(NamedTuple):
             raise ValueError(f"{text} is an empty range")
         return found
 
-    def matches(self, transaction: "LoggedTransaction") -> bool:
+    def matches(self, transaction: LoggedTransaction) -> bool:
         """Return whether this names a transaction. The ID of a subtransaction names the whole transaction."""
         if self.first:
             return self.first <= transaction.position <= self.last

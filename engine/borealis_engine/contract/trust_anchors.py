@@ -22,7 +22,7 @@ def mark_anchors(authorities: str) -> str:
         found = x509.load_pem_x509_certificates(authorities.encode())
         subjects = {each.subject for each in found}
         anchors = [each for each in found if each.issuer not in subjects]
-    except (ValueError, x509.InvalidVersion):
+    except ValueError, x509.InvalidVersion:
         return authorities  # the program that loads the bundle reports the error
     return "".join(map(_render_trusted, anchors)) + authorities
 

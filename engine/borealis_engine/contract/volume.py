@@ -110,7 +110,7 @@ class OriginVolume:
     """The volume of another cluster, from which a clone reads the blobs that it does not have."""
 
     cluster: str  # name of the DBCluster
-    config: "VolumeConfig"  # without its pins and origins
+    config: VolumeConfig  # without its pins and origins
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -198,7 +198,7 @@ class VolumeConfig:
             return (*self.members, joins.member)
         return tuple(joins.member if member.id == joins.replaces else member for member in self.members)
 
-    def admit(self, joined: Member) -> "VolumeConfig":
+    def admit(self, joined: Member) -> VolumeConfig:
         """Return the configuration in which the joining member is a full member. `joined` includes its disk ID."""
         members = tuple(joined if member.id == joined.id else member for member in self.next_members)
         return replace(self, members=members, joining=None, development=len(members) < MEMBERS)
@@ -297,7 +297,7 @@ class VolumeConfig:
 
     @classmethod
     @lru_cache(maxsize=16)
-    def from_json(cls, text: str) -> "VolumeConfig":
+    def from_json(cls, text: str) -> VolumeConfig:
         """Parse `to_json`; KeyError, TypeError or ValueError on anything else.
 
         Use `parse` for text that may be damaged.

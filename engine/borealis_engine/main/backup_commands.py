@@ -3,7 +3,7 @@
 import argparse
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_engine.main.printing import complain, print_lines
 from borealis_engine.main.subcommands import Commands, add_command
@@ -30,7 +30,7 @@ examples:
   borealis-storage backup ls s3://backups/production
   borealis-storage backup verify s3://backups/production shop
 """
-Command: TypeAlias = Callable[[ObjectStore, argparse.Namespace], Awaitable[int]]
+type Command = Callable[[ObjectStore, argparse.Namespace], Awaitable[int]]
 
 
 def add_commands(commands: Commands) -> None:

@@ -3,12 +3,9 @@
 import os
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import TypeVar
 
 from borealis_engine.contract import names
 from borealis_engine.contract.volume import VolumeConfig, parse
-
-T = TypeVar("T")
 
 
 class ConfigInvalid(Exception):
@@ -31,7 +28,7 @@ class Environment:
             raise ConfigInvalid(f"{name} is not set: {remedy}")
         return value
 
-    def parsed(self, name: str, parser: Callable[[str], T], remedy: str, default: str | None = None) -> T:
+    def parsed[T](self, name: str, parser: Callable[[str], T], remedy: str, default: str | None = None) -> T:
         """Parse a variable with `parser`. Parse `default` instead if the variable is missing or empty."""
         text = self.text(name, remedy, default)
         try:
@@ -39,7 +36,7 @@ class Environment:
         except (TypeError, ValueError) as error:
             raise ConfigInvalid(f"{name} cannot be read ({error}): {remedy}") from error
 
-    def optional(self, name: str, parser: Callable[[str], T], remedy: str) -> T | None:
+    def optional[T](self, name: str, parser: Callable[[str], T], remedy: str) -> T | None:
         """Parse a variable with `parser`; return None if it is not set."""
         return self.parsed(name, parser, remedy) if self._variables.get(name) else None
 

@@ -7,7 +7,7 @@ import argparse
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_engine.contract.tables import align, describe_size, describe_time
 from borealis_engine.contract.volume import format_lsn
@@ -56,7 +56,7 @@ examples, in a storage pod (kubectl exec quickstart-storage-0 -- ...):
   borealis-storage image diff 3f2a9c01 77b0e4d2
   borealis-storage image verify
 """
-Command: TypeAlias = Callable[[ImageLibrary, argparse.Namespace], Awaitable[int]]
+type Command = Callable[[ImageLibrary, argparse.Namespace], Awaitable[int]]
 
 
 def add_commands(commands: Commands) -> None:

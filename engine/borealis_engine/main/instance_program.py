@@ -13,7 +13,7 @@ from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Final, Generic, Protocol, TypeAlias, TypeVar
+from typing import Final, Protocol
 
 import uvloop
 
@@ -109,7 +109,7 @@ environment:
   {names.ENV_MYSQL_BIN}   directory of mysqld; default: searched for
   {names.ENV_POD_NAME}, {names.ENV_POD_IP}   who and where it is; it binds to that address
 """
-Commands: TypeAlias = Mapping[tuple[str, str], Command]
+type Commands = Mapping[tuple[str, str], Command]
 
 
 class InstanceRole(Protocol):
@@ -136,9 +136,6 @@ class InstanceRole(Protocol):
 
     async def run(self, stopping: asyncio.Event) -> bool:
         """Run the program until `stopping` is set, and return True. Return False if the process must be restarted."""
-
-
-R = TypeVar("R", bound=InstanceRole)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -293,7 +290,7 @@ async def limit_disk(body: bytes) -> Reply:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class InstanceProgram(Generic[R]):
+class InstanceProgram[R: InstanceRole]:
     """A program that runs one database server on the volume."""
 
     name: str

@@ -2,12 +2,12 @@
 
 import argparse
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeAlias
+from typing import Any
 
 import uvloop
 
-Commands: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"
-Run: TypeAlias = Callable[[argparse.Namespace], Coroutine[Any, Any, int]]
+type Commands = "argparse._SubParsersAction[argparse.ArgumentParser]"
+type Run = Callable[[argparse.Namespace], Coroutine[Any, Any, int]]
 
 
 def add_command(

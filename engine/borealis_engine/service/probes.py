@@ -10,9 +10,9 @@ import re
 import socket
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from typing import Final, TypeAlias
+from typing import Final
 
-Probes: TypeAlias = Mapping[str, Callable[[], bool]]  # by path
+type Probes = Mapping[str, Callable[[], bool]]  # by path
 
 LONGEST: Final = 1024  # bytes of a probe's request
 _REQUEST: Final = re.compile(rb"GET (/[a-z]+) HTTP/1\.1\r\n((?:[\w-]+: [ -~]*\r\n)+)\r\n")

@@ -1,11 +1,8 @@
 """Reads the stream of statuses that each pod serves at `names.EVENTS`, for the operator and for other pods."""
 
 from collections.abc import AsyncIterable, AsyncIterator, Callable
-from typing import TypeVar
 
 from borealis_engine.contract.names import CONTROL_PORT
-
-T = TypeVar("T")
 
 
 def render_url(address: str, path: str) -> str:
@@ -13,7 +10,7 @@ def render_url(address: str, path: str) -> str:
     return f"https://{f'[{address}]' if ':' in address else address}:{CONTROL_PORT}{path}"
 
 
-async def read_statuses(lines: AsyncIterable[bytes], parse: Callable[[bytes], T]) -> AsyncIterator[T]:
+async def read_statuses[T](lines: AsyncIterable[bytes], parse: Callable[[bytes], T]) -> AsyncIterator[T]:
     """Yield a status for each line. A repeated line is not parsed again, but yields the previous object."""
     last: tuple[bytes, T] | None = None
     async for line in lines:

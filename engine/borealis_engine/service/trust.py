@@ -1,6 +1,6 @@
 """The TLS context for servers that are not Borealis's own: Vault, an OIDC issuer, the Kubernetes API.
 
-It verifies as kubectl and Vault's client do. From 3.13 on, Python's default context also refuses a CA without key usage
+It verifies as kubectl and Vault's client do. Python's default context also refuses a CA without key usage
 or key identifiers, such as one from `openssl req -x509`, of MicroK8s, or of an old EKS cluster.
 """
 

@@ -100,7 +100,7 @@ class Agent:
             if status.backtrack is not None and status.backtrack.uid == name:
                 return status.backtrack
 
-    async def make_image(self, writer: "Agent", spec: DatabaseSpec) -> None:
+    async def make_image(self, writer: Agent, spec: DatabaseSpec) -> None:
         """Write filler log until this materializer has a page image that includes all earlier commits."""
         end = (await writer.status()).durable_lsn
         await self.ready(Role.MATERIALIZER)

@@ -6,9 +6,9 @@ from collections import defaultdict
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
-Amounts: TypeAlias = Mapping[str, int]  # by quantity, such as "descriptors"
+type Amounts = Mapping[str, int]  # by quantity, such as "descriptors"
 PROCESS_SLACK: Final[Amounts] = {"memory": 4 << 20, "descriptors": 2, "threads": 3, "mappings": 16}
 
 

@@ -55,7 +55,7 @@ class LoopbackCluster:
         # Members' ids decide where blobs belong: the same in each run, so that no test passes or fails by chance
         self._ids = random.Random(cluster)
 
-    def encrypt(self, *, source: "LoopbackCluster | None" = None) -> Self:
+    def encrypt(self, *, source: LoopbackCluster | None = None) -> Self:
         """Enable encryption, by creating a key file and a wrapped key ring. Call this before starting any process.
 
         With `source`, share that cluster's key file and inherit its data keys. Otherwise generate a new key.

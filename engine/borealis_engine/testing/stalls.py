@@ -4,16 +4,15 @@ import asyncio
 import gc
 import time
 from collections.abc import Awaitable
-from typing import Final, TypeVar
+from typing import Final
 
 from borealis_engine.contract.names import DEFAULT_LEASE_S
 
-T = TypeVar("T")
 TICK_S: Final = 0.002
 LONGEST_S: Final = DEFAULT_LEASE_S / 20  # so that the lease holds with a tenth of a CPU
 
 
-async def measure_stall(work: Awaitable[T]) -> tuple[T, float]:
+async def measure_stall[T](work: Awaitable[T]) -> tuple[T, float]:
     """Return the result of `work`, and the longest stall of the event loop meanwhile, in seconds.
 
     Each stall is capped at the CPU time that this process used during it, so load from other processes does not inflate
@@ -33,7 +32,7 @@ async def measure_stall(work: Awaitable[T]) -> tuple[T, float]:
     return running.result(), longest_s
 
 
-async def without_stall(work: Awaitable[T]) -> T:
+async def without_stall[T](work: Awaitable[T]) -> T:
     """Return the result of `work`. Raise AssertionError if it has stalled the event loop for more than LONGEST_S."""
     result, longest_s = await measure_stall(work)
     if longest_s > LONGEST_S:

@@ -9,9 +9,7 @@ import inspect
 import os
 import time
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar
-
-T = TypeVar("T")
+from typing import Final
 
 SCALE: Final = float(os.environ.get("BOREALIS_DEADLINE_SCALE", "1"))
 DEADLINE_S: Final = 30.0
@@ -23,7 +21,7 @@ class DeadlinePassed(AssertionError, TimeoutError):
     """The state that a test waited for did not come in time."""
 
 
-async def eventually(
+async def eventually[T](
     check: Callable[[], Awaitable[T | None] | T | None],
     what: str | Callable[[], object] = "",
     *,
@@ -50,7 +48,7 @@ async def eventually(
         raise _describe(what, seconds) from error
 
 
-def eventually_sync(
+def eventually_sync[T](
     check: Callable[[], T | None],
     what: str | Callable[[], object] = "",
     *,

@@ -61,7 +61,7 @@ async def pods(nodes: StorageNodes, folder: Path) -> AsyncIterator[list[Agent]]:
             await agent.kill()
 
 
-async def make_image(bank: "Bank", writer: Agent, maker: Agent) -> int:
+async def make_image(bank: Bank, writer: Agent, maker: Agent) -> int:
     """Write log until there is a new image, and return where its replay begins."""
     before = (await maker.ready(Role.MATERIALIZER)).image_lsn
     await bank.fill(writer, 12)
@@ -144,7 +144,7 @@ async def test_images_appear_the_log_ends_and_a_reader_attaches_from_the_newest(
     await compared(maker)
 
 
-async def same_books(bank: "Bank", writer: Agent, reader: Agent) -> None:
+async def same_books(bank: Bank, writer: Agent, reader: Agent) -> None:
     """Wait until the reader has replayed all, and compare what both answer."""
     durable = (await writer.status()).durable_lsn
     await reader.until(lambda status: status.ready and status.replay_lsn >= durable)

@@ -34,7 +34,7 @@ class Feed(RecordStream):
         super().__init__(volume, log, history=volume.history, durable=Lsn(0))
         self.log = bytearray()
 
-    async def pieces(self, start: Lsn) -> AsyncGenerator[RecordPiece, None]:
+    async def pieces(self, start: Lsn) -> AsyncGenerator[RecordPiece]:
         while True:
             data = bytes(self.log[start:])
             self.passed = self.whole = self.scanned = self.durable = Lsn(start + len(data))
@@ -117,7 +117,7 @@ async def test_what_is_told_can_be_restored(copying: Copying) -> None:
 async def test_the_end_of_the_log_is_marked_although_commits_never_pause(copying: Copying) -> None:
     pieces = copying.feed.pieces
 
-    async def never_empty(start: Lsn) -> AsyncGenerator[RecordPiece, None]:
+    async def never_empty(start: Lsn) -> AsyncGenerator[RecordPiece]:
         copying.commit()
         async for piece in pieces(start):
             yield piece

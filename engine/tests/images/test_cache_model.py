@@ -68,7 +68,7 @@ async def disturb(cached, chance, events):
                 async with cached.faults.files.lock:
                     await cached.cache.spilled.compact()
                 events["compactions"] += 1
-        except (SpillRefused, BlobUnavailable):
+        except SpillRefused, BlobUnavailable:
             continue
         except OSError as error:
             if error.errno != errno.EBUSY:

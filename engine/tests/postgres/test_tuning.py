@@ -8,7 +8,6 @@ from collections.abc import Callable, Mapping
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
-from typing import TypeAlias
 
 import psycopg
 import pytest
@@ -45,7 +44,7 @@ from borealis_engine.testing.waiting import eventually
 from borealis_engine.volume.transport.tasks import start_task, stop_tasks
 from borealis_engine.volume.transport.tls_files import read_tls_files
 
-Attach: TypeAlias = Callable[..., Replica]
+type Attach = Callable[..., Replica]
 SIX = tuple(Member(id=MemberId(f"m{n}"), name=f"n{n}", zone="abc"[n % 3], weight=10) for n in range(6))
 CONFIG = VolumeConfig(cluster_uid="u", generation=Generation(1), revision=1, sealed=True, members=SIX)
 PLACE = LocalSettings(name="i", addresses=("127.0.0.1",), port=5432, sockets="/s")

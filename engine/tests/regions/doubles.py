@@ -139,7 +139,7 @@ class Region:
         return bytes(log)
 
     @asynccontextmanager
-    async def writing(self) -> AsyncIterator["Writer"]:
+    async def writing(self) -> AsyncIterator[Writer]:
         """Elect a writer, which creates the database if the volume is empty."""
         nodes = self.nodes
 

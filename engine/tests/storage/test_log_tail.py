@@ -72,7 +72,7 @@ class Reader:
         self.history: History = ()
 
     @classmethod
-    async def subscribed(cls, site: InProcessNode, stack: AsyncExitStack, *, batched: bool = False) -> "Reader":
+    async def subscribed(cls, site: InProcessNode, stack: AsyncExitStack, *, batched: bool = False) -> Reader:
         reader = cls(await stack.enter_async_context(converse(site.endpoint(), site.member)))
         await reader.conversation.send(Subscribe(start=WAL_END, batched=batched))
         await reader.receive()

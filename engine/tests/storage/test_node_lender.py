@@ -89,7 +89,7 @@ class Owner:
         self.acked = Lsn(0)
 
     @classmethod
-    async def elected(cls, site: InProcessNode, stack: AsyncExitStack) -> "Owner":
+    async def elected(cls, site: InProcessNode, stack: AsyncExitStack) -> Owner:
         image, blob = make_image()
 
         async def pieces() -> AsyncIterator[bytes]:

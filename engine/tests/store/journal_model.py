@@ -29,7 +29,7 @@ class Model:
     log: bytes = b""
     images: int = field(default=0)
 
-    def after(self, records: list[Record]) -> "Model":
+    def after(self, records: list[Record]) -> Model:
         """Return the model with the records added."""
         model = replace(self)
         for record in records:

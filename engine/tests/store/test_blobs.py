@@ -207,7 +207,7 @@ class Model:
     dropped: set[str] = field(default_factory=set)
     images: dict[str, bool] = field(default_factory=dict)
 
-    def copy(self) -> "Model":
+    def copy(self) -> Model:
         return Model(set(self.blobs), set(self.dropped), dict(self.images))
 
 

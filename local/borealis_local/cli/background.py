@@ -24,7 +24,7 @@ POLL_S = 0.05
 FULL = 1 << 20  # free bytes below which a disk counts as full
 
 
-_children: "dict[int, subprocess.Popen[bytes]]" = {}  # supervisors that this process started and must reap
+_children: dict[int, subprocess.Popen[bytes]] = {}  # supervisors that this process started and must reap
 
 
 def start(state: State, *, operator: bool) -> ApiClient:
@@ -72,7 +72,7 @@ def _forget_pid(state: State) -> None:
         file.truncate()
 
 
-def _spawn(state: State, *, operator: bool) -> "subprocess.Popen[bytes]":
+def _spawn(state: State, *, operator: bool) -> subprocess.Popen[bytes]:
     command = [sys.executable, "-m", "borealis_local.supervisor_start", "--state", str(state.root)]
     with (state.logs / "supervisor.log").open("ab") as log:
         child = subprocess.Popen(
@@ -87,7 +87,7 @@ def _spawn(state: State, *, operator: bool) -> "subprocess.Popen[bytes]":
     return child
 
 
-def _answers(state: State, child: "subprocess.Popen[bytes] | None") -> bool:
+def _answers(state: State, child: subprocess.Popen[bytes] | None) -> bool:
     if child is not None and child.poll() is not None:
         raise CommandError(f"the supervisor exited immediately; the end of its log:\n{_tail(state)}")
     return bool(supervisor_pid(state)) and connect_to(state).is_up()

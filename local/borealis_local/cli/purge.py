@@ -82,7 +82,7 @@ def _find_named_directories(state: State) -> list[Path]:
             return [*pods, *(state.volumes / path.name for _, path in list_volumes(store) if path.name)]
     except sqlite3.OperationalError as error:  # the file is intact, and is the only record of the volumes
         raise CommandError(f"cannot read {state.database} ({error}): free 1 MiB there, and repeat this") from error
-    except (sqlite3.DatabaseError, ValueError):
+    except sqlite3.DatabaseError, ValueError:
         return []
 
 

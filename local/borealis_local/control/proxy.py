@@ -106,7 +106,7 @@ class Pipe(asyncio.Protocol):
         self.peer: Pipe | None = None
         self.ended = False  # the other side has sent its end of stream
         self.transport: asyncio.Transport | None = None
-        self._early: list[bytes] = []  # received before `join`: CPython up to 3.11.3 reads while paused
+        self._early: list[bytes] = []  # received before `join`
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         assert isinstance(transport, asyncio.Transport)
@@ -119,7 +119,7 @@ class Pipe(asyncio.Protocol):
         elif self.peer.transport is not None:
             self.peer.transport.write(data)
 
-    def join(self, peer: "Pipe") -> None:
+    def join(self, peer: Pipe) -> None:
         """Start forwarding data to `peer`, the other half of the proxied connection. Send any buffered data first."""
         self.peer = peer
         for data in self._early:
@@ -158,7 +158,7 @@ class Pipe(asyncio.Protocol):
 class _PortPipe(Pipe):
     """One side of a connection proxied by a service port. It reads nothing until it is joined to the other side."""
 
-    def __init__(self, port: "ServicePort") -> None:
+    def __init__(self, port: ServicePort) -> None:
         super().__init__()
         self._port = port
 
@@ -245,7 +245,7 @@ class ServicePort:
                 connecting = loop.create_connection(lambda: _BackendPipe(self), *backend)
                 async with asyncio.timeout(CONNECT_S):
                     _, back = await connecting
-            except (OSError, TimeoutError):
+            except OSError, TimeoutError:
                 continue
             if backend in self._backends or backend.host in self._spared:
                 self._connect(front, back, backend)

@@ -8,7 +8,7 @@ import time
 import uuid
 from collections.abc import Coroutine
 from pathlib import Path
-from typing import Annotated, Any, Final, TypeVar
+from typing import Annotated, Any, Final
 
 import typer
 from borealis_engine.contract.text import escape
@@ -19,7 +19,6 @@ from borealis_local.ledger.audit import Audit, audit
 from borealis_local.ledger.book import Attempt, BookWriter, Outcome, Summary, read_book, summarise
 from borealis_local.sessions import DRIVER_ERRORS
 
-T = TypeVar("T")
 PATIENCE_S: Final = 30.0  # how long to wait until the endpoint answers
 
 app = typer.Typer(
@@ -82,7 +81,7 @@ def _read(book: Path) -> tuple[str, list[Attempt]]:
         raise typer.BadParameter(str(error), param_hint="--book") from error
 
 
-def _run_or_exit(work: Coroutine[Any, Any, T]) -> T:
+def _run_or_exit[T](work: Coroutine[Any, Any, T]) -> T:
     """Run `work` and return its result; exit with status 2 and one line if the database cannot be reached."""
     try:
         return asyncio.run(work)

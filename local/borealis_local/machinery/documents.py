@@ -123,7 +123,7 @@ def _read_json(text: str, at: int, *, strict: bool) -> tuple[Any, int, int] | No
     decoder = json.JSONDecoder(object_pairs_hook=mapping, parse_float=number, parse_constant=number)
     try:
         value, end = decoder.raw_decode(text, start)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return (value, start, end) if _fits(value, MAX_DEPTH) else None
 

@@ -7,12 +7,12 @@ of the dicts and lists that a field manager created itself.
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from typing import Any
 
 from borealis_local.machinery.shape import Shape
 
-Path: TypeAlias = tuple[str, ...]
-FieldSet: TypeAlias = frozenset[Path]
+type Path = tuple[str, ...]
+type FieldSet = frozenset[Path]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

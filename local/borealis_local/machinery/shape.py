@@ -20,12 +20,12 @@ class Shape:
     list_type: ListType = "atomic"
     keys: tuple[str, ...] = ()  # of a list of type map
     defaults: Mapping[str, Any] = field(default_factory=dict)  # for keys that an item leaves out
-    fields: Mapping[str, "Shape"] = field(default_factory=dict)
-    values: "Shape | None" = None  # of a dict with free keys
+    fields: Mapping[str, Shape] = field(default_factory=dict)
+    values: Shape | None = None  # of a dict with free keys
     unknown: bool = False  # keys that the schema does not name are kept, with any value
-    items: "Shape | None" = None
+    items: Shape | None = None
 
-    def child(self, name: str) -> "Shape":
+    def child(self, name: str) -> Shape:
         """Return the merge rules for the field `name`."""
         return self.fields.get(name) or self.values or (UNKNOWN if self.unknown else ANY)
 
@@ -34,7 +34,7 @@ class Shape:
         return name not in self.fields and (self.values is not None or self.unknown)
 
     @property
-    def element(self) -> "Shape":
+    def element(self) -> Shape:
         """The merge rules for the items of this list."""
         return self.items or ANY
 

@@ -82,7 +82,7 @@ async def _http(action: Object, host: str, port: int, timeout: float) -> bool:
             with closing(writer):
                 writer.write(f"GET /{path} HTTP/1.1\r\n{headers}\r\n".encode())
                 return _SUCCESS.match(await reader.readline()) is not None
-    except (TimeoutError, OSError, ValueError):  # the last one for a line without end
+    except TimeoutError, OSError, ValueError:  # the last one for a line without end
         return False
 
 
@@ -99,7 +99,7 @@ async def _tcp(_: Object, host: str, port: int, timeout: float) -> bool:
     try:
         async with asyncio.timeout(timeout):
             _reader, writer = await asyncio.open_connection(host, port)
-    except (OSError, TimeoutError):
+    except OSError, TimeoutError:
         return False
     writer.close()
     return True

@@ -164,7 +164,7 @@ def find_forked_program(command: Command, base_env: Mapping[str, str]) -> Path |
         return program if b"python" in script.readline() else None
 
 
-def _start_fork_server(env: Mapping[str, str]) -> tuple["subprocess.Popen[bytes]", socket.socket]:
+def _start_fork_server(env: Mapping[str, str]) -> tuple[subprocess.Popen[bytes], socket.socket]:
     ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
     argv = [sys.executable, "-P", "-m", fork_server.__name__, fork_server.ARGUMENT_PADDING]
     padded = {**env, "PADDING": fork_server.ENVIRONMENT_PADDING}

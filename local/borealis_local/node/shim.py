@@ -44,7 +44,7 @@ def parent_of(pid: int) -> int | None:
     try:
         with open(f"/proc/{pid}/stat", "rb") as file:
             return int(file.read().rpartition(b")")[2].split()[1])
-    except (OSError, IndexError):
+    except OSError, IndexError:
         return None
 
 
@@ -80,7 +80,7 @@ def kill_all() -> None:
         for pid in found:
             try:
                 os.kill(pid, signal.SIGKILL)
-            except (ProcessLookupError, PermissionError):
+            except ProcessLookupError, PermissionError:
                 continue
         try:
             while os.waitpid(-1, os.WNOHANG)[0]:

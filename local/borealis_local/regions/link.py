@@ -20,7 +20,7 @@ RATE: Final = 25e6  # bytes per second: 200 Mbit/s
 class Link:
     """A running process that simulates a WAN link between two regions."""
 
-    process: "subprocess.Popen[str]"
+    process: subprocess.Popen[str]
     address: str  # host:port, at which it accepts connections
 
     def order(self, order: wire.Order) -> None:

@@ -32,7 +32,7 @@ class DeleteOptions:
     collection: bool = False  # the object is one of many that a request deletes
 
     @classmethod
-    def parse(cls, raw: dict[str, Any]) -> "DeleteOptions":
+    def parse(cls, raw: dict[str, Any]) -> DeleteOptions:
         """Read a DeleteOptions object; ApiError 400 on an unknown propagation policy."""
         wanted = raw.get("preconditions") or {}
         propagation = raw.get("propagationPolicy") or ("Orphan" if raw.get("orphanDependents") else "")

@@ -58,7 +58,7 @@ class Server:
         except web.HTTPException as error:
             status = ApiError(error.status, error.reason.replace(" ", ""), error.text or error.reason, {})
             return encoding.json_response(status.status(), status=error.status)
-        except (ConnectionError, TimeoutError):
+        except ConnectionError, TimeoutError:
             raise
         except Exception as error:
             log.exception("API request %s %s failed", request.method, request.path)

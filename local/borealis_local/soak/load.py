@@ -16,7 +16,7 @@ class Load:
         self.changes = workload.make_changes(url, seed)
         self._tpcb = workload.make_transfers(url, seed)
 
-    def __enter__(self) -> "Load":
+    def __enter__(self) -> Load:
         self.changes.start()
         self._tpcb.start()
         self.ledger.await_commit(since=0.0)

@@ -79,4 +79,5 @@ def _enlarge(local: LocalCluster, claim: str) -> None:
 
 
 def _read_replay(local: LocalCluster) -> dict[str, str]:
-    return next(each for each in local.status()["conditions"] if each["type"] == "ReplayRunning")
+    conditions: list[dict[str, str]] = local.status()["conditions"]
+    return next(each for each in conditions if each["type"] == "ReplayRunning")

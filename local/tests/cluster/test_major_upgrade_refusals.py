@@ -51,7 +51,7 @@ def test_an_index_whose_order_has_changed(local: LocalCluster) -> None:
 
 
 @contextmanager
-def streaming(local: LocalCluster) -> Iterator["subprocess.Popen[bytes]"]:
+def streaming(local: LocalCluster) -> Iterator[subprocess.Popen[bytes]]:
     """Stream a new slot during the block, after which the same writer has to accept writes."""
     allow_replication(local)
     local.ask(f"select pg_create_logical_replication_slot('{SLOT}', 'test_decoding')")

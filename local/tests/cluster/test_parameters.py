@@ -49,7 +49,7 @@ def secret(local: LocalCluster, name: str) -> dict[str, str]:
     return {key: base64.b64decode(value).decode() for key, value in data.items()}
 
 
-def connect(local: LocalCluster, folder: Path, **changes: str) -> "psycopg.Connection[Any]":
+def connect(local: LocalCluster, folder: Path, **changes: str) -> psycopg.Connection[Any]:
     """Connect as an application in Kubernetes does: by the Service's name, with the Secret's values only."""
     master = secret(local, "quickstart-master")
     draft = folder / f"ca-{threading.get_ident()}"  # other threads may be reading ca.crt

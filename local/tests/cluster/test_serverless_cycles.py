@@ -94,7 +94,7 @@ def test_no_client_gets_an_error_without_a_kill_and_no_commit_is_lost(shop: Loca
     def is_back() -> bool:
         try:
             return shop.ask("select pg_is_in_recovery()") == [False]
-        except (psycopg.Error, CommandError):
+        except psycopg.Error, CommandError:
             return False
 
     for number in itertools.count(0, 10):

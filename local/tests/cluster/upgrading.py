@@ -42,7 +42,7 @@ def run_cluster(scratch: Path, spec: Mapping[str, object], *majors: str) -> Iter
         local.borealis("local", "down", "--purge")
 
 
-def begin(local: LocalCluster, *words: str) -> "subprocess.Popen[str]":
+def begin(local: LocalCluster, *words: str) -> subprocess.Popen[str]:
     """Start a `borealis` command, whose outputs are joined."""
     return subprocess.Popen(
         [str(Path(sys.executable).with_name("borealis")), *words],

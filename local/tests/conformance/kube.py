@@ -68,7 +68,7 @@ class Kube:
             return Answer(response.status, parsed, response.headers)
 
     @asynccontextmanager
-    async def watch(self, path: str, **query: str) -> AsyncIterator["Watch"]:
+    async def watch(self, path: str, **query: str) -> AsyncIterator[Watch]:
         """Open a watch until the block ends."""
         params = {"watch": "true", "timeoutSeconds": "60", **query}
         async with self.session.get(self.base + path, params=params) as response:

@@ -3,7 +3,7 @@
 import time
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
-from typing import Final, TypeVar
+from typing import Final
 
 from rich.live import Live
 from rich.text import Text
@@ -13,7 +13,6 @@ from borealis_manage.cli.status_view import Canvas
 from borealis_manage.errors import CommandError
 
 EVERY_S: Final = 2.0
-T = TypeVar("T")
 
 
 def can_redraw() -> bool:
@@ -21,7 +20,7 @@ def can_redraw() -> bool:
     return output.out.is_terminal and not output.out.is_dumb_terminal
 
 
-def poll(read: Callable[[], T]) -> Iterator[tuple[T, str]]:
+def poll[T](read: Callable[[], T]) -> Iterator[tuple[T, str]]:
     """Call `read` periodically, and yield its last successful result with the current error message, if any.
 
     Only an error from the first call is raised.
@@ -40,7 +39,7 @@ def poll(read: Callable[[], T]) -> Iterator[tuple[T, str]]:
             problem = f"Not updated since {at:%H:%M:%S} UTC, and trying again: {output.word(error)}"
 
 
-def watch(read: Callable[[], T], render: Callable[[T], Text]) -> None:
+def watch[T](read: Callable[[], T], render: Callable[[T], Text]) -> None:
     """Redraw the view on the terminal's alternate screen. On exit, print the last view on the normal screen."""
     readings = poll(read)
     value, problem = next(readings)

@@ -3,7 +3,7 @@
 import json
 from dataclasses import dataclass
 from functools import reduce
-from typing import Annotated, Any, TypeAlias
+from typing import Annotated, Any
 
 import typer
 from typer import Option
@@ -11,10 +11,10 @@ from typer import Option
 from borealis_manage.kube.client import Object
 from borealis_manage.operations.creation import merge
 
-DevOption: TypeAlias = Annotated[
+DevOption = Annotated[
     bool, Option("--dev", help="For development: one storage pod with a single copy of the data, and no reader.")
 ]
-TtlOption: TypeAlias = Annotated[
+TtlOption = Annotated[
     str | None, Option(metavar="SPAN", help="Delete the cluster this long after its creation, such as 12h or 3d.")
 ]
 

@@ -62,7 +62,7 @@ class Canvas:
     ascii: bool = True
 
     @classmethod
-    def of(cls, console: Console) -> "Canvas":
+    def of(cls, console: Console) -> Canvas:
         """Return the width and the character set that a console supports.
 
         Unicode is used only if the locale is UTF-8 too, because Python writes UTF-8 even in the C locale.

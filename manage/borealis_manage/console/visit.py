@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Any, TypeAlias
+from typing import Any
 
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters
@@ -48,4 +48,4 @@ class Redirect:
     path: str
 
 
-Answer: TypeAlias = Page | Redirect
+type Answer = Page | Redirect

@@ -62,7 +62,7 @@ class ApiClient:
         scope = "" if kind and not kind.namespaced else f" namespace {namespace or self.namespace} of"
         return f"{what} in{scope} {self.place}"
 
-    def keep_connection(self) -> "ApiClient":
+    def keep_connection(self) -> ApiClient:
         """Return a client that keeps its HTTP connection open between requests.
 
         The network may silently drop an idle connection, so the caller must retry failed requests unless the API server
@@ -136,7 +136,7 @@ class ApiClient:
     def _explain_refusal(self, path: str, code: int, answer: str) -> CommandError:
         try:
             message = str(json.loads(answer)["message"])
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             message = answer.strip()
         if code == 404 and OWN_KINDS.match(path) and message.startswith(NO_SUCH_PATH):
             return NotInstalled(

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 from urllib.parse import unquote, urlsplit
 
 from borealis_engine.contract.dbcluster.status import read_status
@@ -33,7 +33,7 @@ from borealis_manage.operations.waiting import POLL_S
 from borealis_manage.phrases import Argument
 from borealis_manage.progress import Progress
 
-Source: TypeAlias = Database | MysqlServer | DumpFile
+type Source = Database | MysqlServer | DumpFile
 DATABASE_NAME: Final = re.compile(r"(?!pg_|postgres$|template[01]$)[a-z_][a-z0-9_]*")  # as spec.databaseName
 OTHER_NAME: Final = "app"
 READY_S = 600.0

@@ -210,7 +210,7 @@ def follow_logs(client: ApiClient, cluster: Object, which: str, wanted: LogRange
             follower.stop()
 
 
-def _drain(arrivals: "queue.Queue[LogLine | str]", notify: Notify) -> Iterator[LogLine]:
+def _drain(arrivals: queue.Queue[LogLine | str], notify: Notify) -> Iterator[LogLine]:
     """Yield the log lines that arrive in the queue during one polling interval."""
     deadline = time.monotonic() + POLL_S
     with suppress(queue.Empty):

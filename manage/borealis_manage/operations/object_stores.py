@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from borealis_engine.offsite.backup.store.errors import StoreFailed
 from borealis_engine.offsite.backup.store.object_store import ObjectStore
@@ -20,7 +20,6 @@ from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import access
 from borealis_manage.phrases import Argument
 
-T = TypeVar("T")
 SECRET: Final = Argument("secret")
 
 
@@ -56,7 +55,7 @@ def mount_keys(keys: Mapping[str, bytes]) -> Iterator[Path]:
         yield Path(folder)
 
 
-def read_store(store: StoreAccess, work: Callable[[ObjectStore], Awaitable[T]]) -> T:
+def read_store[T](store: StoreAccess, work: Callable[[ObjectStore], Awaitable[T]]) -> T:
     """Run the coroutine function `work` on the object store. Raise StoreUnreadable if the store cannot be read."""
 
     async def run(keys: Path) -> T:

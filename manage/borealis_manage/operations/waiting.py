@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 from borealis_manage.errors import NotInstalled, RequestFailed, Superseded, TimedOut, Unreachable
 from borealis_manage.kube.client import ApiClient, Object
@@ -23,7 +23,6 @@ AWAY_S: Final = 60.0  # longer than an API server needs to restart
 STALLED_S: Final = 15.0  # after so long without a change, the cause of a routine step is shown in its place
 BUSY: Final = (429, 500, 502, 503, 504)  # transient HTTP statuses
 FOR_THE_OPERATOR: Final = "waiting for the operator"
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +48,7 @@ class Pending:
     step: RoutineStep | None = None  # reported as progress in place of `message`, which a timeout error still has
 
 
-Verdict: TypeAlias = Done | Pending
+type Verdict = Done | Pending
 DONE: Final = Done()
 
 
@@ -66,7 +65,7 @@ class Wait:
         self._client: ApiClient | None = None  # created by the first poll, to reuse its connection
         self._steps: dict[str, float] = {}  # when each routine step began, by title
 
-    def until(self, read: Callable[[], T], judge: Callable[[T], Verdict]) -> T:
+    def until[T](self, read: Callable[[], T], judge: Callable[[T], Verdict]) -> T:
         """Call `read` repeatedly, and return its first result for which `judge` returns DONE."""
         noticed = False
         while True:

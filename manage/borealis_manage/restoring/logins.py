@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from borealis_engine.contract.jobs import ENV_JOB_LOGINS, JobFailed
 from borealis_engine.contract.trust_anchors import mark_anchors
@@ -24,9 +24,6 @@ class _Connectable(Protocol):
     def session(self) -> AbstractContextManager[object]: ...
 
 
-S = TypeVar("S", bound=_Connectable)
-
-
 @dataclass(frozen=True, slots=True)
 class JobLogins:
     """The passwords and certificates that are mounted into the pod."""
@@ -35,7 +32,9 @@ class JobLogins:
     patience_s: float
     show: Callable[[str], None]
 
-    def reach(self, describe: Callable[[str, WriterAddress, str, Path], S], label: str, writer: WriterAddress) -> S:
+    def reach[S: _Connectable](
+        self, describe: Callable[[str, WriterAddress, str, Path], S], label: str, writer: WriterAddress
+    ) -> S:
         """Wait until `writer`, of a temporary clone or of the live cluster, accepts connections.
 
         Return the connection parameters that `describe` builds. `label` names the server in messages.

@@ -5,7 +5,7 @@ import itertools
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from difflib import get_close_matches
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_engine.contract.transactions import STAGING
 
@@ -13,7 +13,7 @@ from borealis_manage.errors import AlreadyExists, InvalidArgument, NotFound
 from borealis_manage.importing.importer import NAMED, name_some
 from borealis_manage.restoring.values import RestoreRequest
 
-TablePath: TypeAlias = tuple[str, ...]  # database, on PostgreSQL the schema, and table
+type TablePath = tuple[str, ...]  # database, on PostgreSQL the schema, and table
 LONGEST: Final = 63  # bytes of a name, on both engines
 EARLIER: Final = "an earlier point, which `borealis history` shows"
 _ALL: Final = ".*"  # after a schema

@@ -64,7 +64,7 @@ class TracerClient:
         """Yield PostgreSQL's entries of LATER_STEP in the same way, also those of the chosen transactions."""
         return (body for _, _, body in self._ask(TraceCommand(step=TraceStep.FOLLOW, files=tuple(files))))
 
-    def _ask(self, command: TraceCommand) -> Generator[tuple[int, int, bytes], None, None]:
+    def _ask(self, command: TraceCommand) -> Generator[tuple[int, int, bytes]]:
         with suppress(BrokenPipeError):  # its last frame says why it has exited
             self._commands.write(f"{command.to_json()}\n".encode())
             self._commands.flush()

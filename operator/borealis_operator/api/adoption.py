@@ -114,5 +114,5 @@ def read_record(live: Raw | None) -> Record | None:
         raw: Object = json.loads(section(live or {}, "data")[RECORD_KEY])
         parts = {key: dict(raw[key]) for key in ("spec", "status", "claims", "snapshots")}
         return Record(namespace=str(raw["namespace"]), created=float(raw["created"]), **parts)
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         return None

@@ -6,13 +6,13 @@ The CRDs validate the same rules. These checks matter when a CRD is older than t
 import re
 from collections.abc import Mapping
 from datetime import datetime
-from typing import Any, TypeAlias
+from typing import Any
 
 from borealis_operator.api.errors import ConfigInvalid
 
-Raw: TypeAlias = Mapping[str, Any]  # a part of an object, as the API server returns it
-Manifest: TypeAlias = Mapping[str, Any]  # a whole object that must not be changed in place
-Object: TypeAlias = dict[str, Any]  # a whole object that its holder may change
+type Raw = Mapping[str, Any]  # a part of an object, as the API server returns it
+type Manifest = Mapping[str, Any]  # a whole object that must not be changed in place
+type Object = dict[str, Any]  # a whole object that its holder may change
 
 QUANTITY = re.compile(r"([0-9]+(?:\.[0-9]+)?)(?:(m)| ?(k|Ki|[MGTP]i?)B?)?")
 OBJECT_NAME = r"[a-z0-9]([-a-z0-9.]*[a-z0-9])?"  # no slash: the name becomes a part of a path in the API

@@ -6,7 +6,6 @@ A user's mistake must not stop the reconciliation of a running cluster, because 
 
 from collections.abc import Callable
 from dataclasses import replace
-from typing import TypeVar
 
 from borealis_engine.contract.logins import MAPPINGS_FIELD
 
@@ -16,7 +15,6 @@ from borealis_operator.api.errors import ConfigInvalid
 from borealis_operator.api.fields import Raw, section
 from borealis_operator.api.iam import salvage_mappings
 
-T = TypeVar("T")
 Faults = tuple[ConfigInvalid, ...]
 
 
@@ -42,7 +40,7 @@ def parse_running(raw: Raw, catalogue: Catalogue) -> tuple[Cluster, Faults]:
     return replace(cluster, spec=spec, wrong_fields=wrong_fields), (*lost, *faults)
 
 
-def forgive(parse: Callable[[Raw], T], raw: Raw) -> tuple[T, Faults]:
+def forgive[T](parse: Callable[[Raw], T], raw: Raw) -> tuple[T, Faults]:
     """Parse `raw`, dropping invalid spec fields one by one. Raise ConfigInvalid if a field cannot be dropped."""
     faults = list[ConfigInvalid]()
     while True:

@@ -6,14 +6,14 @@ See docs/design/operator.md#the-notice-period.
 import json
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_operator.api.fields import Raw, section
 
 RETENTION_KEY: Final = "retention"  # in the ConfigMap of the volume's record
 TTL: Final = "spec.ttl"
 
-Value: TypeAlias = int | str  # as in the spec; `spec.ttl` is in seconds, and 0 if the cluster does not expire
+type Value = int | str  # as in the spec; `spec.ttl` is in seconds, and 0 if the cluster does not expire
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,7 +60,7 @@ def read_in_force(record: Raw | None, *, cluster_uid: str) -> dict[str, Value] |
         stored = json.loads(section(record or {}, "data")[RETENTION_KEY])
         in_force = dict(stored["inForce"])
         is_adopted = stored["clusterUid"] != cluster_uid
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         return None
     if is_adopted:
         in_force[TTL] = 0

@@ -7,7 +7,7 @@ that equivalent values compare equal.
 
 import re
 from collections.abc import Callable, Collection, Mapping
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from borealis_operator.api.errors import ConfigInvalid
 from borealis_operator.api.fields import Raw
@@ -23,8 +23,8 @@ class Misshapen(ValueError):
         self.remedy = remedy
 
 
-Shape: TypeAlias = Callable[[Any, str], Any]  # (value, its path) -> the value without empty fields, or Misshapen
-Rule: TypeAlias = Callable[[Raw], str]  # returns the remedy if the fields of a record do not go together, else ""
+type Shape = Callable[[Any, str], Any]  # (value, its path) -> the value without empty fields, or Misshapen
+type Rule = Callable[[Raw], str]  # returns the remedy if the fields of a record do not go together, else ""
 
 
 def shaped(raw: Raw, key: str, field: str, shape: Shape) -> Any:

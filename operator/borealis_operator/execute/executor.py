@@ -10,7 +10,7 @@ import logging
 import secrets
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TypeAlias, assert_never
+from typing import assert_never
 
 from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.status import Claim, Turn
@@ -46,7 +46,7 @@ from borealis_operator.render.policies import POLICY
 from borealis_operator.render.secrets import render_master
 
 log = logging.getLogger(__name__)
-Ask: TypeAlias = (
+type Ask = (
     do.AskPromotion
     | do.AskResignation
     | do.AskBacktrack
@@ -80,7 +80,7 @@ class Executor:
             log_action(cluster, action)
             try:
                 await self._do(cluster, action, now)
-            except (Conflict, KubeDown):
+            except Conflict, KubeDown:
                 raise
             except (KubeError, NameTaken) as error:
                 if not stands_alone(action):
@@ -183,7 +183,7 @@ class Executor:
         refused = ""
         try:
             await self.kube.resize(namespace, action.pod, INSTANCE, action.requests)
-        except (Conflict, KubeDown):
+        except Conflict, KubeDown:
             raise
         except KubeError as error:
             refused = str(error)[:500]

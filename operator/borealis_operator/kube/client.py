@@ -29,7 +29,7 @@ MERGE: Final = "application/merge-patch+json"
 APPLY: Final = "application/apply-patch+yaml"
 
 
-async def connect() -> "ApiServer":
+async def connect() -> ApiServer:
     """Connect by the pod's service account, else by KUBECONFIG; KubeError if there is neither."""
     configuration = transport.Configuration()
     path = os.environ.get("KUBECONFIG") or None  # the library reads it only once, when it is imported

@@ -21,7 +21,7 @@ PORT: Final = "KUBERNETES_SERVICE_PORT"
 class LenientConnection(kopf.ConnectionInfo):
     """Verifies the API server's certificate as kubectl does.
 
-    From 3.13 on, Python also refuses authorities without key identifiers or key usage. Old EKS clusters and MicroK8s
+    Python also refuses authorities without key identifiers or key usage. Old EKS clusters and MicroK8s
     have such authorities. Chain, validity and host name are still verified.
     """
 

@@ -110,7 +110,7 @@ class Lease:
             else:
                 head = {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease"}
                 self._record = await self.kube.replace({**head, "metadata": live["metadata"], "spec": spec})
-        except (Conflict, NotFound):
+        except Conflict, NotFound:
             return False
         return True
 

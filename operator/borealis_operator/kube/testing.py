@@ -9,17 +9,16 @@ import json
 import marshal
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from borealis_operator.api.errors import AlreadyExists, Conflict, KubeError, NotFound
 from borealis_operator.api.fields import Manifest, Object
 from borealis_operator.kube.kinds import KINDS
 
 Key = tuple[str, str, str]  # kind, namespace, name
-T = TypeVar("T")
 
 
-def copied(value: T) -> T:
+def copied[T](value: T) -> T:
     """Return a deep copy of plain data, several times as fast as copy.deepcopy."""
     return cast(T, marshal.loads(marshal.dumps(cast(Any, value))))
 

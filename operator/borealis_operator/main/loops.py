@@ -4,9 +4,7 @@ import asyncio
 import contextlib
 import threading
 from collections.abc import Coroutine, Iterator
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
 @contextlib.contextmanager
@@ -23,6 +21,6 @@ def open_loop(name: str) -> Iterator[asyncio.AbstractEventLoop]:
         loop.close()
 
 
-async def run_in(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> T:
+async def run_in[T](loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine in another thread's event loop, and return its result. Cancelling this call cancels it too."""
     return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, loop))

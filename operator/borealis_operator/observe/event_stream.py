@@ -24,7 +24,7 @@ REQUEST: Final = f"GET {EVENTS} HTTP/1.0\r\n\r\n".encode()
 
 async def read_events(
     pod: PodAddress, context: ssl.SSLContext, *, connect_s: float, silence_s: float
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     """Yield the lines of a pod's event stream. Raise OSError if it ends or times out, ValueError if malformed."""
     with await _connect(pod, context, connect_s) as tls:
         async with asyncio.timeout(connect_s):
@@ -49,7 +49,7 @@ async def _connect(pod: PodAddress, context: ssl.SSLContext, seconds: float) -> 
         return context.wrap_socket(plain, server_hostname=pod.role, do_handshake_on_connect=False)
 
 
-async def _read_lines(tls: ssl.SSLSocket, silence_s: float) -> AsyncGenerator[bytes, None]:
+async def _read_lines(tls: ssl.SSLSocket, silence_s: float) -> AsyncGenerator[bytes]:
     loop = asyncio.get_running_loop()
     nap = Nap()
     arrived = list[bytes | OSError]()

@@ -6,7 +6,7 @@ An invalid field that cannot be derived from a live object keeps its default.
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 from borealis_engine.contract.dbcluster.phases import SHUTDOWN_PHASES
 
@@ -36,7 +36,6 @@ from borealis_operator.plan.facts import Pod
 
 Objects = Mapping[tuple[str, str], Manifest]
 Value = tuple[str, str, Any]  # a field, its name in the parsed spec, its value in the live objects or None
-T = TypeVar("T", ClusterSpec, StorageSpec)
 
 
 def with_last_known_good(
@@ -49,7 +48,7 @@ def with_last_known_good(
     if not faults:
         return cluster
 
-    def restore(part: T, values: Iterable[Value]) -> T:
+    def restore[T: (ClusterSpec, StorageSpec)](part: T, values: Iterable[Value]) -> T:
         wrong = ((name, value) for field, name, value in values if any(_overlap(field, f.field) for f in faults))
         return replace(part, **{name: value for name, value in wrong if value is not None})
 

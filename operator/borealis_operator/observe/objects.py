@@ -146,6 +146,6 @@ def read_volume(raw: Object | None) -> Volume | None:
     """Read the volume's ConfigMap; None if it is gone or damaged."""
     try:
         config = VolumeConfig.from_json(raw["data"][VOLUME_KEY]) if raw else None
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         return None
     return Volume(config=config, resource_version=raw["metadata"]["resourceVersion"]) if raw and config else None

@@ -3,11 +3,8 @@
 No action relies on a later one, so the next pass can continue if a pass fails between any two actions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 from borealis_engine.contract.proxy import ProxySettings
 from borealis_engine.contract.serverless import PauseOrder
@@ -256,7 +253,7 @@ class InOrder:
     parts: tuple[Action, ...]
 
 
-Action: TypeAlias = (
+type Action = (
     Create
     | Apply
     | Replace

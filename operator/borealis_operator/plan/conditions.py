@@ -1,9 +1,9 @@
 """Build and timestamp Kubernetes status conditions."""
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
-Condition: TypeAlias = dict[str, Any]
+type Condition = dict[str, Any]
 NO_EVIDENCE: Final = "NoEvidence"  # the reason of an Unknown condition that no pod has confirmed
 STALLED: Final = "Stalled"  # kstatus, by which Flux and Helm wait, reports an object with it as failed
 

@@ -7,7 +7,7 @@ connections for at least as long as the pass waits, so the outdated endpoint lea
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_engine.contract.dbcluster.phases import Phase
 from borealis_engine.contract.status import InstanceStatus, Role
@@ -23,7 +23,7 @@ from borealis_operator.plan.facts import Agent, Pod
 from borealis_operator.plan.instances.failover import Promote
 
 FAILOVER_S: Final = 1.0  # from the old writer's end; then the endpoint is emptied, which kube-proxy needs time for
-Execute: TypeAlias = Callable[[Sequence[Action]], Awaitable[object]]
+type Execute = Callable[[Sequence[Action]], Awaitable[object]]
 
 
 async def replace_stopped_writer(a: Assessment, agents: Agents, execute: Execute) -> bool:

@@ -2,12 +2,9 @@
 
 import asyncio
 from collections.abc import Hashable
-from typing import Generic, TypeVar
-
-K = TypeVar("K", bound=Hashable)
 
 
-class Wakeups(Generic[K]):
+class Wakeups[K: Hashable]:
     """One wakeup flag per key, such as a cluster. Setting it wakes the reconcile loop that waits for that key."""
 
     def __init__(self) -> None:

@@ -6,16 +6,15 @@ empty object leaves the field at its default, and an unknown key is ignored. The
 
 from collections.abc import Callable, Mapping
 from dataclasses import Field, fields, is_dataclass
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import cattrs
 from cattrs.gen import make_dict_structure_fn, override
 
-T = TypeVar("T")
 KEY: Final = "key"
 
 
-def parse_part(kind: type[T], raw: Mapping[str, Any]) -> T:
+def parse_part[T](kind: type[T], raw: Mapping[str, Any]) -> T:
     """Parse a status, or an object nested in it, into the dataclass `kind`."""
     return _PARTS.structure(raw, kind)
 

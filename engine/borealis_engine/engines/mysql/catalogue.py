@@ -155,7 +155,7 @@ def _as_options(parameters: Mapping[str, str]) -> dict[str, str]:
     return {name: value for name, value in parameters.items() if name not in untried}
 
 
-def _await_start(child: "subprocess.Popen[bytes]", deadline: float) -> str:
+def _await_start(child: subprocess.Popen[bytes], deadline: float) -> str:
     """Wait until mysqld logs that it is ready. Return its error message if it exits, otherwise an empty string.
 
     The pid file is no proof of success: mysqld checks some options only after writing it.

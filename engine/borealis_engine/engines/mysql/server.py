@@ -285,7 +285,7 @@ class MysqlServer:
         """Count client sessions by state, using the performance schema."""
         return await count_sessions(self.sessions)
 
-    def observe_sessions(self) -> AsyncGenerator[Sequence[ActiveSession], None]:
+    def observe_sessions(self) -> AsyncGenerator[Sequence[ActiveSession]]:
         """Yield samples of the active sessions, from the performance schema and InnoDB's transaction list."""
         return observe_sessions(self.sessions)
 
@@ -297,7 +297,7 @@ class MysqlServer:
         """Return the roles that cannot log in by token, each with the SQL statement that would enable it."""
         return await self._plugin.find_barred_roles(roles)
 
-    def observe_replay(self) -> AsyncGenerator[ReplayProgress, None]:
+    def observe_replay(self) -> AsyncGenerator[ReplayProgress]:
         """Yield the replay progress, derived from mysqld's `gtid_executed`."""
         return observe_replay(self.sessions, self.feed, self.process, measure=self._purpose is Purpose.IMAGES)
 

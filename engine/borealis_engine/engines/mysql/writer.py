@@ -135,9 +135,7 @@ class MysqlWriter:
         """Wait at most `seconds` for the client transactions that are open now."""
         await draining.await_transactions(self._sessions, seconds)
 
-    def close_idle_sessions(
-        self, peer: str, is_young: Callable[[int], bool], overdue: float
-    ) -> AsyncGenerator[int, None]:
+    def close_idle_sessions(self, peer: str, is_young: Callable[[int], bool], overdue: float) -> AsyncGenerator[int]:
         """Terminate idle client sessions for a switchover, and yield the number of remaining sessions after each round.
 
         Only sessions from the address `peer` are affected, or all if it is empty. `is_young` returns whether the

@@ -61,7 +61,7 @@ def _library() -> ctypes.CDLL | None:
     try:
         library = ctypes.CDLL(str(LIBRARY))
         library.borealis_find_damaged.restype = ctypes.c_long
-    except (OSError, AttributeError):
+    except OSError, AttributeError:
         return None
     library.borealis_find_damaged.argtypes = (ctypes.c_char_p, ctypes.c_long, ctypes.c_uint32, ctypes.c_void_p)
     return library

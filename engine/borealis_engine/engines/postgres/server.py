@@ -285,7 +285,7 @@ class PostgresServer:
             async with session(self.sql_address) as connection:
                 return await count_backends(connection)
 
-    def observe_sessions(self) -> AsyncGenerator[Sequence[ActiveSession], None]:
+    def observe_sessions(self) -> AsyncGenerator[Sequence[ActiveSession]]:
         """Yield samples of the active sessions from pg_stat_activity, over a single connection."""
         return observe_sessions(self.sql_address)
 
@@ -297,7 +297,7 @@ class PostgresServer:
         """Return the roles that are missing or cannot log in, each with the SQL statement that would fix that."""
         return await find_barred_roles(self.sql_address, roles)
 
-    async def observe_replay(self) -> AsyncGenerator[ReplayProgress, None]:
+    async def observe_replay(self) -> AsyncGenerator[ReplayProgress]:
         """Yield the standby's replay progress on each iteration, over a single connection."""
         is_imaging = self.file.current.purpose is Purpose.IMAGES
         async with aclosing(observe_replay(self.sql_address, self.feed, measure=is_imaging)) as looks:

@@ -148,9 +148,7 @@ class PostgresWriter:
         with sql_errors():
             await await_transactions(self._sql_address, seconds)
 
-    def close_idle_sessions(
-        self, peer: str, is_young: Callable[[int], bool], overdue: float
-    ) -> AsyncGenerator[int, None]:
+    def close_idle_sessions(self, peer: str, is_young: Callable[[int], bool], overdue: float) -> AsyncGenerator[int]:
         """Signal idle backends to close their sessions, yielding how many sessions remain on each iteration.
 
         Only sessions from the IP address `peer` are affected, or all if it is empty. `is_young` returns whether the

@@ -12,7 +12,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iter
 from contextlib import aclosing
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from borealis_engine.contract.names import PROTOCOL
 from borealis_engine.contract.settings import Settings
@@ -73,7 +73,7 @@ IDLE_LOOK_S: Final = 1.0  # polling interval for the replay progress of a server
 REPLAY_REST_S: Final = 5.0  # the same while the agent is idle
 BRANCH_LOOK_S: Final = 1.0
 LAST_COMMIT_S: Final = 2.0  # timeout for finding the last commit. Without a writer, the log's end may stay undecided
-Launch: TypeAlias = Callable[[Replica], Awaitable[None]]  # extracts and starts a new replica in a role-specific way
+type Launch = Callable[[Replica], Awaitable[None]]  # extracts and starts a new replica in a role-specific way
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -318,7 +318,7 @@ class Attachment:
         if self.state.message != reason:
             self.state.become(Role.ATTACHING, reason)
 
-    async def observe_replay(self, replica: Replica) -> AsyncGenerator[ReplayProgress, None]:
+    async def observe_replay(self, replica: Replica) -> AsyncGenerator[ReplayProgress]:
         """Yield the replica's current replay progress on each iteration, and also record it in `self.following`.
 
         Raise AttachFailed if the server stops replicating from the volume, and ServerDied if it does not answer.
@@ -456,7 +456,7 @@ class Attachment:
         replica.records.knows_more = partial(knows_more if self._has_clients else _ask_seldom, self._connections)
         try:
             await launch(replica)
-        except (InstanceError, VolumeError):
+        except InstanceError, VolumeError:
             _note_refusal(self, replica)
             await replica.aclose()
             _note_end(self, replica)

@@ -9,6 +9,7 @@ import logging
 import shutil
 from collections.abc import Callable, Mapping
 from contextlib import AsyncExitStack
+from functools import partial
 from typing import Final
 
 from borealis_engine.contract.volume import Lsn
@@ -137,7 +138,7 @@ class Replica:
         """
         assert self.directory is not None
         scratch = self.setup.fresh("changes")
-        self._stack.push_async_callback(asyncio.to_thread, shutil.rmtree, scratch, ignore_errors=True)
+        self._stack.push_async_callback(asyncio.to_thread, partial(shutil.rmtree, scratch, ignore_errors=True))
         try:
             make_private(scratch, self.setup.account)
             self.changes = await ChangedFiles.follow(self.directory, scratch)

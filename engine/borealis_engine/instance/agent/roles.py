@@ -7,7 +7,6 @@ the more detailed states that the status reports.
 """
 
 from dataclasses import dataclass, replace
-from typing import TypeAlias
 
 from borealis_engine.contract.status import InstanceStatus, PromotionTimes
 from borealis_engine.instance.agent.writer.keepers import Keepers
@@ -56,4 +55,4 @@ class Writing:
         )
 
 
-InstanceRole: TypeAlias = Reading | Campaigning | Writing
+type InstanceRole = Reading | Campaigning | Writing

@@ -10,7 +10,7 @@ import asyncio
 import os
 from collections import OrderedDict
 from collections.abc import Callable, Iterator
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_engine.instance.cache.fetching.missing_pages import COLLECTED
 from borealis_engine.instance.cache.fetching.page_runs import find_below
@@ -21,7 +21,7 @@ from borealis_engine.volume.proto.pages import PAGE
 
 MOST_EXTENTS: Final = 256  # the most extents that one round evicts from; each needs a file descriptor
 # Return the only bytes of a file that may be evicted, or None for all. The path is empty for a file without a name
-FindEvictable: TypeAlias = Callable[[str], range | None]
+type FindEvictable = Callable[[str], range | None]
 
 
 class Eviction:

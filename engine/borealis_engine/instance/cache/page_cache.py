@@ -321,7 +321,7 @@ class PageCache:
         async with self._files.lock:
             try:
                 file = self._files.by_inode[os.stat(self._files.map.data / path).st_ino]
-            except (FileNotFoundError, KeyError):
+            except FileNotFoundError, KeyError:
                 return False
             wanted = {(file, number): pages for number, pages in split_range(first, count).items()}
             if any(number >= file.extents for _, number in wanted):

@@ -12,7 +12,7 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from enum import IntEnum
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_engine.instance.cache.fetching.server_socket import accept_connections
 from borealis_engine.volume.transport.tasks import start_task, stop_tasks
@@ -40,7 +40,7 @@ class SpaceRequest:
     descriptor: int | None
 
 
-Admit: TypeAlias = Callable[[SpaceRequest], Awaitable[bool]]  # returns whether the write may proceed
+type Admit = Callable[[SpaceRequest], Awaitable[bool]]  # returns whether the write may proceed
 
 
 @asynccontextmanager

@@ -1,7 +1,7 @@
 """Where a data directory keeps the changed pages that its disk does not hold."""
 
 from collections.abc import Callable
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 from borealis_engine.contract.volume import SPILL_LIMIT, Epoch
 from borealis_engine.volume.client.errors import BlobAbsent, SpillRefused
@@ -50,7 +50,7 @@ class SpillStore(Protocol):
         """Let the storage nodes delete all blobs."""
 
 
-OpenSpill: TypeAlias = Callable[[str | None], SpillStore]  # gets the lease to continue, or None for a new one
+type OpenSpill = Callable[[str | None], SpillStore]  # gets the lease to continue, or None for a new one
 _NO_VOLUME: Final = "this server has no volume that could take its pages"
 
 

@@ -18,7 +18,7 @@ from collections.abc import Callable, Container, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import astuple, dataclass, field, replace
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from crc32c import crc32c
 from cryptography.exceptions import InvalidTag
@@ -38,7 +38,7 @@ from borealis_engine.volume.proto.pages import EXTENT_PAGES, Layer, pack_pages
 BLOB_PAGES: Final = EXTENT_PAGES  # a blob takes further extents until it has so many pages
 LEAST_GARBAGE: Final = 2 * BLOB_PAGES  # outdated pages that are worth a compaction
 _NONCE: Final = struct.Struct("<QI")
-ReadPages: TypeAlias = Callable[[Extent, int], bytes]  # returns whole pages, given as bits; a thread calls it
+type ReadPages = Callable[[Extent, int], bytes]  # returns whole pages, given as bits; a thread calls it
 
 
 @dataclass(slots=True, kw_only=True)

@@ -173,7 +173,7 @@ class Capture:
         if not self._spool.sizes:
             self._tree.nodes.note_published()
 
-    def renew(self) -> "Capture":
+    def renew(self) -> Capture:
         """Return a replacement `Capture` whose first image copies every local or spilled page.
 
         Do not use this object again. Pages that were never fetched keep referencing the blobs of their source image.

@@ -7,7 +7,7 @@ demand, only the marks count, because fetching and evicting pages also changes i
 
 import time
 from collections.abc import Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_engine.instance.cache.fetching.missing_pages import ALL
 from borealis_engine.instance.directory.file_listing import FileTimes
@@ -15,7 +15,7 @@ from borealis_engine.instance.directory.write_notes import WrittenPages
 from borealis_engine.volume.proto.pages import EXTENT_PAGES, PAGE
 from borealis_engine.volume.proto.tree import count_extents
 
-ChangedPages: TypeAlias = Mapping[int, int]  # as bits, by the number of their extent
+type ChangedPages = Mapping[int, int]  # as bits, by the number of their extent
 TICK_NS: Final = 20_000_000  # the longest tick of the clock that dates files
 _COARSE: Final = 5  # CLOCK_REALTIME_COARSE (linux/time.h), which dates files
 

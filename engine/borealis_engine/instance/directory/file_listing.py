@@ -33,7 +33,7 @@ class FileTimes(NamedTuple):
         return self.changed_ns != NO_TIME
 
     @classmethod
-    def of(cls, info: os.stat_result) -> "FileTimes":
+    def of(cls, info: os.stat_result) -> FileTimes:
         """Return the inode, size and modification time from a `stat` result."""
         return cls(info.st_ino, info.st_size, info.st_mtime_ns)
 

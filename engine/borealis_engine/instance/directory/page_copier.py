@@ -6,7 +6,7 @@ from collections.abc import Generator, Iterable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import lru_cache, partial
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_engine.instance.cache.fetching.lazy_files import LazyFiles
 from borealis_engine.instance.images.blob_cipher import BlobEncryptor
@@ -14,7 +14,7 @@ from borealis_engine.instance.images.file_rules import FileRules
 from borealis_engine.service.host.errors import CaptureFailed, DirectoryDamaged
 from borealis_engine.volume.proto.pages import PAGE, PackedLayer, keep_plain, pack_layer
 
-Wanted: TypeAlias = tuple[str, int, int]  # path of a file, number of an extent, and its pages as bits
+type Wanted = tuple[str, int, int]  # path of a file, number of an extent, and its pages as bits
 AHEAD: Final = 4  # steps in memory for each thread
 SCATTERED: Final = 64  # a step with this many extents runs inline: unless they fetch, threads only contend for the GIL
 STEP_PAGES: Final = 256  # minimum number of pages that a thread packs in one step
@@ -27,7 +27,7 @@ def copy_pages(
     lazy: LazyFiles,
     encryptor: BlobEncryptor | None,
     image_format: int,
-) -> Generator[PackedLayer, None, None]:
+) -> Generator[PackedLayer]:
     """Read and verify pages of the data directory `data`, and yield them packed for storage in a blob.
 
     Each entry of `wanted` is (path, extent number, page bitmap), and yields one result, in order. `lazy` supplies the

@@ -103,5 +103,5 @@ def _list_if_changed(path: Path, folder: _QuietFolder) -> tuple[FileTimes | None
         settled = settle({"": times}).get("")
         with os.scandir(path) as entries:
             return settled, {entry.name: entry.inode() for entry in entries}
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None, {}

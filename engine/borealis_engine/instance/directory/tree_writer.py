@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator, Mapping, Set
 from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_engine.instance.cache.fetching.lazy_files import LazyFiles
 from borealis_engine.instance.directory.changes import ChangedPages
@@ -16,7 +16,7 @@ from borealis_engine.instance.images.tree.file_tree import BATCH_EXTENTS, FileTr
 from borealis_engine.volume.proto.pages import CHUNK_PAGES, PackedLayer
 from borealis_engine.volume.proto.tree import Extent, count_extents, count_pages, find_live
 
-Plan: TypeAlias = dict[int, tuple[Extent, int]]  # of a file: what `plan_layer` returns, by the number of the extent
+type Plan = dict[int, tuple[Extent, int]]  # of a file: what `plan_layer` returns, by the number of the extent
 FILE_WEIGHT: Final = 8  # a file counts as so many extents of a batch, because it brings a bucket and lists into memory
 
 

@@ -56,7 +56,7 @@ class WrittenPages:
         """Return how many pages are marked as written, including pages of deleted files and of log files."""
         return sum(pages.bit_count() for file in self.inodes.values() for at, pages in file.items() if at != _WHOLE)
 
-    def differs(self, other: "WrittenPages", inodes: Iterable[int]) -> bool:
+    def differs(self, other: WrittenPages, inodes: Iterable[int]) -> bool:
         """Return whether this snapshot and `other` list different written pages for any of the files `inodes`."""
         return any(self.inodes.get(inode) != other.inodes.get(inode) for inode in map(reduce_inode, inodes))
 

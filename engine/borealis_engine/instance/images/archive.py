@@ -48,7 +48,7 @@ def _extract(archive: tarfile.TarFile, member: tarfile.TarInfo, data: Path) -> N
     """Extract one directory or regular file from a tar archive, refusing paths outside `data`.
 
     The archive contains no links, so checking the name is enough. tarfile's extraction filter is not used: it resolves
-    each path, which doubles the time, and Python before 3.11.4 lacks it.
+    each path, which doubles the time.
     """
     if member.name.startswith("/") or ".." in member.name.split("/") or not (member.isdir() or member.isfile()):
         raise tarfile.ExtractError(f"{member.name} is not a file or a folder of a data directory")

@@ -5,7 +5,7 @@ import os
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_engine.instance.images.blob_cipher import ImageUndecryptable
 from borealis_engine.instance.images.image_reader import Stretch, visit_pages
@@ -17,7 +17,7 @@ from borealis_engine.volume.proto.manifest import ManifestMalformed
 from borealis_engine.volume.proto.pages import EXTENT, PAGE
 
 FILES_A_TURN: Final = 32  # files created before yielding to the event loop
-OnProgress: TypeAlias = Callable[[int, int], None]  # gets the bytes that are written, and the bytes to write in all
+type OnProgress = Callable[[int, int], None]  # gets the bytes that are written, and the bytes to write in all
 
 
 async def write_files(

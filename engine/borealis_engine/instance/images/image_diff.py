@@ -7,7 +7,6 @@ All other pages are read and compared, because an image may rewrite pages that d
 import asyncio
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from borealis_engine.instance.images.file_rules import FileRules
 from borealis_engine.instance.images.piece_reader import Read, each_in_parallel
@@ -15,7 +14,7 @@ from borealis_engine.instance.images.tree.file_tree import FileTree
 from borealis_engine.volume.proto.pages import PAGE, ChunkCipher, Layer, unpack_pages
 from borealis_engine.volume.proto.tree import count_pages, find_live
 
-Live: TypeAlias = Mapping[Layer, int]  # for each layer, the bitmap of the pages that no newer layer replaces
+type Live = Mapping[Layer, int]  # for each layer, the bitmap of the pages that no newer layer replaces
 
 
 @dataclass(slots=True, kw_only=True)

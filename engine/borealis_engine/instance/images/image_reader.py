@@ -4,7 +4,6 @@ import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from borealis_engine.instance.images.blob_cipher import BlobDecryptor
 from borealis_engine.instance.images.piece_reader import PARALLEL, RUN, Read, each_in_parallel, read_pieces, split_run
@@ -19,8 +18,8 @@ from borealis_engine.volume.proto.pages import EXTENT, PAGE, Layer, list_pages, 
 from borealis_engine.volume.proto.pieces import PieceRun, join_pieces
 from borealis_engine.volume.proto.tree import count_pages, find_live
 
-Stretch: TypeAlias = tuple[int, memoryview]  # an offset in a file, and the bytes at that offset
-Visit: TypeAlias = Callable[[str, Iterable[Stretch]], None]
+type Stretch = tuple[int, memoryview]  # an offset in a file, and the bytes at that offset
+type Visit = Callable[[str, Iterable[Stretch]], None]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -3,13 +3,12 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from itertools import chain, islice
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 from borealis_engine.volume.proto.manifest import Piece
 from borealis_engine.volume.proto.pieces import PieceRun, join_pieces
 
-Read: TypeAlias = Callable[[Piece], Awaitable[bytes]]  # returns verified bytes, or raises an error of its own
-Item = TypeVar("Item")
+type Read = Callable[[Piece], Awaitable[bytes]]  # returns verified bytes, or raises an error of its own
 RUN: Final = 1 << 20  # adjacent small pieces are merged into reads of up to this size
 PARALLEL: Final = 8  # reads under way
 FEW: Final = 1000  # pieces that the event loop sorts itself, since a query may wait for them
@@ -38,7 +37,7 @@ def split_run(run: PieceRun, data: bytes) -> Iterator[tuple[Piece, memoryview]]:
         at += piece.size
 
 
-async def each_in_parallel(
+async def each_in_parallel[Item](
     items: Iterable[Item], work: Callable[[Item], Awaitable[None]], parallel: int = PARALLEL
 ) -> None:
     """Call `work` for every item, `parallel` at a time. Raise its first error."""

@@ -7,8 +7,6 @@ the database consistent at `end`. `keys` are the data keys of the image's volume
 them.
 """
 
-from typing import TypeAlias
-
 from borealis_engine.instance.images.piece_reader import Read
 from borealis_engine.volume.client.images import Locate
 from borealis_engine.volume.encryption.ring import KeyRing
@@ -71,4 +69,4 @@ class LaterImage:
         self.redo = point.redo
 
 
-StartingImage: TypeAlias = InitialImage | LaterImage
+type StartingImage = InitialImage | LaterImage

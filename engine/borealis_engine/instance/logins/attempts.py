@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_engine.contract.logins import AUDIENCE_PREFIX, LIFETIME_S, IdentityKind
 
@@ -61,7 +61,7 @@ class LoginAttempt:
 
 
 # Takes a ticket, the role and the token. The ticket is the unique name by which the server logs this login
-CheckToken: TypeAlias = Callable[[str, str, str], Awaitable[LoginAttempt]]
+type CheckToken = Callable[[str, str, str], Awaitable[LoginAttempt]]
 
 
 class LoginCounters:

@@ -73,7 +73,7 @@ class IssuerKeys:
             document = json.loads(answer)
             named = document["issuer"]
             keys_url = str(document["jwks_uri"])
-        except (LookupError, TypeError, ValueError, RecursionError):
+        except LookupError, TypeError, ValueError, RecursionError:
             raise ValueError(f"{url} is not an OpenID Connect discovery document") from None
         if named != self.issuer.url:
             raise ValueError(f"the issuer calls itself {str(named)[:200]!r}, and the URL must be exactly that")

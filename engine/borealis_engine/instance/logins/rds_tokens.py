@@ -35,7 +35,7 @@ def identify_access_key(token: str, role: str, policy: LoginPolicy, *, now: floa
         given = query.pop(SIGNATURE)
         secret = policy.access_keys.get(key_id)
         good = secret and hmac.compare_digest(_sign(url.netloc, query, key_id, secret, region).encode(), given.encode())
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         raise LoginRefused(Refusal.MALFORMED, "the token is not a signed URL for RDS") from None
     if not good:
         raise LoginRefused(Refusal.WRONG_SIGNATURE, "no access key of a mapping has signed the token")

@@ -11,7 +11,7 @@ import socket
 import threading
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 import aiohttp
 
@@ -29,7 +29,7 @@ CONNECTION_S: Final = 8.0  # for all that a server asks on one connection; longe
 CONNECTIONS: Final = 512  # maximum number of concurrent connections
 NAME: Final = "the checking of tokens"
 # Speaks the engine's protocol on one connection of its server. It raises ValueError or EOFError for a broken request
-Responder: TypeAlias = Callable[[asyncio.StreamReader, asyncio.StreamWriter, CheckToken], Awaitable[None]]
+type Responder = Callable[[asyncio.StreamReader, asyncio.StreamWriter, CheckToken], Awaitable[None]]
 
 
 class LoginService:

@@ -53,7 +53,7 @@ def parse_headers(token: str, audience: str, *, now: float) -> Mapping[str, str]
         plain = all(value.isascii() and value.isprintable() for value in headers.values())
         signature = _AUTHORIZATION.fullmatch(headers["authorization"])
         signed_at = parse_signing_time(headers[_DATE])
-    except (ValueError, LookupError, TypeError, AttributeError, RecursionError):
+    except ValueError, LookupError, TypeError, AttributeError, RecursionError:
         raise LoginRefused(Refusal.MALFORMED, "the token has no signed headers of a request to STS") from None
     if not plain or not signature or not {_DATE, AWS_AUDIENCE_HEADER} <= set(signature[1].split(";")):
         raise LoginRefused(Refusal.MALFORMED, f"the token must sign {_DATE} and {AWS_AUDIENCE_HEADER} for STS")

@@ -23,7 +23,7 @@ def parse_keys(text: str | bytes) -> tuple[jwt.PyJWK, ...]:
     try:
         keys = [key for key in json.loads(text)["keys"] if key.get("use", "sig") == "sig"]
         usable = tuple(key for key in jwt.PyJWKSet(keys).keys if key.algorithm_name in ALGORITHMS)
-    except (jwt.PyJWTError, LookupError, TypeError, AttributeError, ValueError, NotImplementedError, RecursionError):
+    except jwt.PyJWTError, LookupError, TypeError, AttributeError, ValueError, NotImplementedError, RecursionError:
         usable = ()
     if not usable:
         raise ValueError("the set of keys has no public key for signatures")
@@ -55,7 +55,7 @@ def parse_web_token(text: str) -> WebToken:
     """Parse a JWT without verifying it. Raise LoginRefused if the text is not a JWT."""
     try:
         parts = jwt.decode_complete(text, options={"verify_signature": False})
-    except (jwt.PyJWTError, RecursionError):
+    except jwt.PyJWTError, RecursionError:
         raise LoginRefused(
             Refusal.MALFORMED, "the password is not a token, and this role accepts only tokens"
         ) from None
@@ -86,7 +86,7 @@ def _require_valid(claims: Mapping[str, Any], identity: Identity, audience: str,
     require_audience(_strings(claims.get("aud")), audience, identity)
     try:
         issued, expires, begins = (float(at) for at in (claims["iat"], claims["exp"], claims.get("nbf", claims["iat"])))
-    except (KeyError, TypeError, ValueError, OverflowError):
+    except KeyError, TypeError, ValueError, OverflowError:
         raise LoginRefused(Refusal.MALFORMED, "the token lacks the times iat and exp", identity) from None
     # Entra, Google and Okta issue tokens of an hour. A ServiceAccount's lifetime can be set, and a longer one is
     # refused outright: the kubelet would leave it in place long after it has stopped working

@@ -8,13 +8,12 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import TypeAlias
 
 from borealis_engine.service.host.errors import InstanceError
 from borealis_engine.volume.transport.tasks import start_task, stop_tasks
 
 log = logging.getLogger(__name__)
-Handlers: TypeAlias = Mapping[str, Callable[[str], Awaitable[None]]]  # by verb; each gets the name in the request
+type Handlers = Mapping[str, Callable[[str], Awaitable[None]]]  # by verb; each gets the name in the request
 
 
 @asynccontextmanager

@@ -13,7 +13,7 @@ failed server has left.
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Protocol
 
 from borealis_engine.contract.consumers import Consumers
 from borealis_engine.contract.volume import Lsn
@@ -35,7 +35,7 @@ from borealis_engine.service.host.process import ServerProcess
 from borealis_engine.volume.client.members import Members
 
 # Called repeatedly, with the reason, while a server replays the log but does not accept connections.
-WhileClosed: TypeAlias = Callable[[str], Awaitable[None]]
+type WhileClosed = Callable[[str], Awaitable[None]]
 
 
 class Server(Protocol):
@@ -135,7 +135,7 @@ class Server(Protocol):
     async def count_sessions(self) -> SessionCounts:
         """Count the sessions of clients. Keep no connection open afterwards."""
 
-    def observe_sessions(self) -> AsyncGenerator[Sequence[ActiveSession], None]:
+    def observe_sessions(self) -> AsyncGenerator[Sequence[ActiveSession]]:
         """Yield a fresh list of the active sessions on each iteration, excluding the agent's own."""
 
     async def has_password(self, role: str, password: str) -> bool:
@@ -146,7 +146,7 @@ class Server(Protocol):
 
     # --- as a replica -----------------------------------------------------------------------------------------
 
-    def observe_replay(self) -> AsyncGenerator[ReplayProgress, None]:
+    def observe_replay(self) -> AsyncGenerator[ReplayProgress]:
         """Yield the current replay progress on each iteration. Reconnect if a recovery conflict ends the session."""
 
     def background_tasks(self, members: Members) -> Sequence[Coroutine[Any, Any, None]]:

@@ -4,7 +4,7 @@ See docs/design/undo.md#row-undo.
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import NamedTuple, Protocol, TypeAlias
+from typing import NamedTuple, Protocol
 
 from borealis_engine.contract.tracing import LoggedTransaction, TraceCommand
 from borealis_engine.contract.volume import Lsn
@@ -29,8 +29,8 @@ class Trace(Protocol):
         """Read the next bytes, which may end anywhere. Raise ValueError for malformed log."""
 
 
-BeginTrace: TypeAlias = Callable[[ScanTerms, Sequence[LoggedTransaction]], Trace]
-BeginFollowing: TypeAlias = Callable[[ScanTerms, Sequence[LoggedTransaction], TraceCommand], Trace]
+type BeginTrace = Callable[[ScanTerms, Sequence[LoggedTransaction]], Trace]
+type BeginFollowing = Callable[[ScanTerms, Sequence[LoggedTransaction], TraceCommand], Trace]
 
 
 class EngineTraces(NamedTuple):

@@ -122,9 +122,7 @@ class Writer(Protocol):
     async def await_transactions(self, seconds: float) -> None:
         """Wait up to `seconds` for the currently open transactions to end."""
 
-    def close_idle_sessions(
-        self, peer: str, is_young: Callable[[int], bool], overdue: float
-    ) -> AsyncGenerator[int, None]:
+    def close_idle_sessions(self, peer: str, is_young: Callable[[int], bool], overdue: float) -> AsyncGenerator[int]:
         """Close idle client sessions for a switchover, and yield how many sessions remain on each iteration.
 
         Only sessions from the address `peer` are affected, or all if it is empty. `is_young` returns whether the

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import count, pairwise
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from borealis_engine.contract.audit import LogEvent, RecordKind, render_time
 from borealis_engine.offsite.audit.layout import (
@@ -30,7 +30,7 @@ from borealis_engine.offsite.backup.store.object_store import ObjectStore
 from borealis_engine.volume.encryption.errors import EncryptionError
 from borealis_engine.volume.encryption.ring import KeyRing
 
-Record: TypeAlias = dict[str, Any]
+type Record = dict[str, Any]
 READS: Final = 16  # concurrent object reads
 KILLED: Final = (
     "later records of this instance may be missing: its agent was killed, or does not reach the object store. "
@@ -142,7 +142,7 @@ async def open_logs(store: ObjectStore, folder: str) -> StoredLogs:
         try:
             with suppress(ObjectMissing):  # it has just expired
                 runs.append(AgentRun.from_json(await store.get(name)))
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             damaged.append(name)
 
     for at in range(0, len(names), READS):

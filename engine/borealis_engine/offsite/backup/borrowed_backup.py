@@ -9,7 +9,7 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
-from typing import IO, Final, TypeVar
+from typing import IO, Final
 
 from crc32c import crc32c
 
@@ -23,7 +23,6 @@ from borealis_engine.volume.client.errors import BlobUnavailable, ImageNotMade
 from borealis_engine.volume.proto.backup import BackupImage, ObjectMalformed, render_image
 from borealis_engine.volume.proto.manifest import Piece
 
-T = TypeVar("T")
 PART: Final = 8 << 20  # bytes of a blob that are read with one request
 DAMAGED_S: Final = 600.0  # for which a damaged object is not downloaded again, unless it changes
 REPAIR_HINT: Final = "put a good version of that object back, or restore a spec.source.time that does not need it"
@@ -146,7 +145,7 @@ class BorrowedBackup:
             raise errors[0]
         return sorted(places)
 
-    async def _ask_places(self, blob: str, ask: Callable[[str], Awaitable[T]]) -> T:
+    async def _ask_places[T](self, blob: str, ask: Callable[[str], Awaitable[T]]) -> T:
         """Call `ask` with the object name of each stored copy of a blob, until a call succeeds.
 
         An earlier, failed restore attempt may have pinned a page image whose copy of the blob is damaged.

@@ -8,7 +8,6 @@ import asyncio
 import hashlib
 import logging
 from collections.abc import Awaitable, Callable, Mapping
-from typing import TypeAlias
 
 from borealis_engine.offsite.backup.store.contents import Contents
 from borealis_engine.offsite.backup.store.stored_blobs import UNREADABLE, BlobListing
@@ -18,8 +17,8 @@ from borealis_engine.volume.proto.manifest import Manifest, ShardUse, parse_mani
 from borealis_engine.volume.proto.shards import list_live
 
 log = logging.getLogger(__name__)
-ReadBlob: TypeAlias = Callable[[str], Awaitable[bytes]]
-CopyBlobs: TypeAlias = Callable[[Mapping[str, int]], Awaitable[None]]  # gets the size of each
+type ReadBlob = Callable[[str], Awaitable[bytes]]
+type CopyBlobs = Callable[[Mapping[str, int]], Awaitable[None]]  # gets the size of each
 
 
 class ImageCopy:

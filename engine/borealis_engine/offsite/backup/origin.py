@@ -9,7 +9,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Itera
 from contextlib import aclosing, contextmanager, suppress
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from crc32c import crc32c
 
@@ -46,7 +46,6 @@ from borealis_engine.volume.proto.backup import BackupImage, LogSpan, ObjectMalf
 from borealis_engine.volume.proto.manifest import Piece, parse_manifest
 
 logger = logging.getLogger(__name__)
-T = TypeVar("T")
 AHEAD: Final = 8  # parts of the log that are read before they are needed
 AHEAD_BYTES: Final = 64 << 20  # of log in those parts, after which no further one is read
 PATIENCE_S: Final = 600.0  # how long an outage of the store is tolerated while a page image is read
@@ -93,7 +92,7 @@ class BackupLog:
         """Return the backup's epoch history and the end LSN of its log."""
         return self._history, self._end
 
-    async def _read(self, start: Lsn) -> AsyncGenerator[tuple[Lsn, bytes], None]:
+    async def _read(self, start: Lsn) -> AsyncGenerator[tuple[Lsn, bytes]]:
         """Yield the log objects from `start` on. If one has vanished, list again: it may have been merged."""
         spans: Sequence[LogSpan] | None = None
         while start < self._end:
@@ -106,7 +105,7 @@ class BackupLog:
                         yield at, data
                         start = Lsn(at + len(data))
 
-    async def _read_ahead(self, spans: Iterable[LogSpan]) -> AsyncGenerator[tuple[Lsn, bytes], None]:
+    async def _read_ahead(self, spans: Iterable[LogSpan]) -> AsyncGenerator[tuple[Lsn, bytes]]:
         """Yield parts of the log, prefetching up to AHEAD of them. Raise LogGone if one is damaged."""
         left = deque(spans)
         reads = deque[tuple[LogSpan, asyncio.Task[bytes]]]()
@@ -282,7 +281,7 @@ class BackupOrigin:
         """Do nothing: the store has no connection to close."""
 
 
-async def _call_with_retries(ask: Callable[[], Awaitable[T]]) -> T:
+async def _call_with_retries[T](ask: Callable[[], Awaitable[T]]) -> T:
     """Call `ask`, retrying store failures up to a timeout, so that an outage does not restart a long restore."""
     until = time.monotonic() + PATIENCE_S
     while True:

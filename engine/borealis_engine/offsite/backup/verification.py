@@ -112,7 +112,7 @@ class Verifier:
     async def _read_last(self, store: ObjectStore) -> Verification:
         try:
             return Verification.from_json(await store.get(self._name))
-        except (ObjectMissing, ValueError):
+        except ObjectMissing, ValueError:
             return self.last
 
     async def _find_fault(self, seconds: float, meter: Meter) -> str:

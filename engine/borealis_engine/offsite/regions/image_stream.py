@@ -95,7 +95,7 @@ def _lies_in(text: str, folders: Container[str]) -> bool:
     return is_plain and path.name not in ("", "..") and str(path.parent) in folders
 
 
-async def stream_files(images: ImageClient, name: str, first: int) -> AsyncGenerator[GatewayFrame, None]:
+async def stream_files(images: ImageClient, name: str, first: int) -> AsyncGenerator[GatewayFrame]:
     """Yield the frames that send a page image to another region: its file list, then its content in 8 MiB extents.
 
     A resumed transfer starts at extent number `first`. If the volume has deleted the image, a GONE frame is yielded.

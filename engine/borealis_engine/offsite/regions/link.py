@@ -49,16 +49,16 @@ class PeerLinks:
         self._trust = trust
         self._headers = {frames.ENCRYPTED: "true" if encrypted else "false"}
 
-    async def follow_reports(self, peer: PeerRegion) -> AsyncGenerator[RegionReport, None]:
+    async def follow_reports(self, peer: PeerRegion) -> AsyncGenerator[RegionReport]:
         """Yield the status reports of another region's gateway. Raise LinkBroken when the connection ends."""
         async with self._ask(peer, frames.REPORTS, SILENCE_S) as answer:
             async for report in read_statuses(answer.content, frames.parse_report):
                 yield report
             raise LinkBroken("it has ended the connection")
 
-    async def follow_log(self, peer: PeerRegion, start: Lsn) -> AsyncGenerator[SourceLog, None]:
+    async def follow_log(self, peer: PeerRegion, start: Lsn) -> AsyncGenerator[SourceLog]:
         """Yield the peer's log without gaps until the link breaks. Raise LogDropped if the peer no longer has it."""
-        history = History()
+        history: History = ()
         at = start
         async with self._ask(peer, f"{frames.LOG}?start={start}", SILENCE_S) as answer:
             while True:
@@ -75,7 +75,7 @@ class PeerLinks:
                 yield SourceLog(history, frame.durable, at, data)
                 at = Lsn(at + len(data))
 
-    async def follow_files(self, peer: PeerRegion, image: str, first: int) -> AsyncGenerator[bytes, None]:
+    async def follow_files(self, peer: PeerRegion, image: str, first: int) -> AsyncGenerator[bytes]:
         """Download a page image from a peer region: yield its file list, then its extents from number `first` on.
 
         The caller must stop after the last extent. Raise ImageWithdrawn if the peer no longer has the image.

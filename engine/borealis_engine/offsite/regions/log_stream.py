@@ -29,7 +29,7 @@ LEADER_S: Final = 2.0  # timeout for finding the end of the committed log
 DEAF_S: Final = 5.0
 
 
-async def open_log_stream(own: OwnVolume, log: LogFormat, start: Lsn) -> "OutgoingLog":
+async def open_log_stream(own: OwnVolume, log: LogFormat, start: Lsn) -> OutgoingLog:
     """Open a stream that sends the log of this region's volume (`own`) to another region, from the LSN `start` on.
 
     Raise TimeoutError if the volume is empty, or currently has no leader.
@@ -53,14 +53,14 @@ class OutgoingLog:
         self._left = asyncio.Event()
         self._sent_at = 0.0  # when log was last sent; storage nodes seem silent while a slow link blocks reading
 
-    async def frames(self) -> AsyncGenerator[GatewayFrame, None]:
+    async def frames(self) -> AsyncGenerator[GatewayFrame]:
         """Yield the messages for the other region: the log, and the epoch history whenever it changes.
 
         The stream runs until it is cancelled, or the volume no longer retains the requested log. Raise FeedBroken if no
         storage node responds.
         """
         records = self._records
-        told = History()
+        told: History = ()
         reading = asyncio.create_task(self._read())
         reading.add_done_callback(lambda _: self._came.set())
         try:

@@ -18,7 +18,7 @@ from contextlib import aclosing, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeVar, TypeVarTuple
+from typing import Any, Final
 
 from borealis_engine.contract.progress import ProgressText, Work
 from borealis_engine.contract.regions import PeerRegion, Tip
@@ -45,8 +45,6 @@ from borealis_engine.volume.core.placement import largest_blob
 from borealis_engine.volume.proto.image import Image, ImageDescription, assemble_image
 from borealis_engine.volume.proto.manifest import ImagePoint
 
-T = TypeVar("T")
-Arguments = TypeVarTuple("Arguments")
 NO_SPACE: Final = "the storage nodes have no space for the page image: enlarge their claims"
 
 
@@ -160,11 +158,13 @@ class Seeding:
         captured = await self._run_job(download, download.image.finish, replace(download.point, epoch=owner.epoch))
         await self._own.images.publish(captured.manifest, captured.blobs, on_full=partial(self._tell, NO_SPACE))
 
-    async def _run_job(self, download: _Download, job: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
+    async def _run_job[T, *Arguments](
+        self, download: _Download, job: Callable[[*Arguments], T], *arguments: *Arguments
+    ) -> T:
         download.job = running = self._start_job(job, *arguments)
         return await asyncio.shield(running)
 
-    def _start_job(self, job: Callable[[*Arguments], T], *arguments: *Arguments) -> asyncio.Future[T]:
+    def _start_job[T, *Arguments](self, job: Callable[[*Arguments], T], *arguments: *Arguments) -> asyncio.Future[T]:
         return asyncio.wrap_future(self._disk.submit(job, *arguments))
 
     async def _read_beginning(self, peer: PeerRegion, offer: ImageOffer) -> tuple[EpochStart, bytes]:

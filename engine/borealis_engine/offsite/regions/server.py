@@ -119,7 +119,7 @@ class GatewayServer:
                 del self._serving[key]
 
     async def _send_reports(self, request: web.Request) -> web.StreamResponse:
-        async def lines() -> AsyncGenerator[bytes, None]:
+        async def lines() -> AsyncGenerator[bytes]:
             told = None
             told_at = 0.0
             while True:
@@ -141,7 +141,7 @@ class GatewayServer:
         if not IMAGE_NAME.fullmatch(name):
             raise web.HTTPBadRequest(text="image must be the name of one")
 
-        async def pinned() -> AsyncGenerator[GatewayFrame, None]:
+        async def pinned() -> AsyncGenerator[GatewayFrame]:
             async with aclosing(stream_files(self._own.images, name, first)) as files:
                 async for frame in files:
                     if frame.kind != FrameKind.GONE:
@@ -172,7 +172,7 @@ class GatewayServer:
         self.sent += len(image.blob)
         return web.Response(body=image.blob)
 
-    async def _stream(self, request: web.Request, parts: AsyncGenerator[bytes, None]) -> web.StreamResponse:
+    async def _stream(self, request: web.Request, parts: AsyncGenerator[bytes]) -> web.StreamResponse:
         """Stream `parts` while the client remains a configured peer.
 
         An error before the first part sets the HTTP status.
@@ -193,7 +193,7 @@ class GatewayServer:
         return response
 
 
-async def _render(stream: AsyncGenerator[GatewayFrame, None]) -> AsyncGenerator[bytes, None]:
+async def _render(stream: AsyncGenerator[GatewayFrame]) -> AsyncGenerator[bytes]:
     async with aclosing(stream):
         async for frame in stream:
             yield await asyncio.to_thread(render_frame, frame) if len(frame.body) >= LARGE else render_frame(frame)

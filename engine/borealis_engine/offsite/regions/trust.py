@@ -71,6 +71,6 @@ def _list_certificates(text: str) -> tuple[bytes, ...]:
     try:
         found = tuple(ssl.PEM_cert_to_DER_cert(each) for each in _PEM.findall(text))
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=b"".join(found))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ()
     return found

@@ -126,7 +126,7 @@ def _allow(ruleset: int, path: Path, access: FileAccess) -> None:
     """Add a rule, unless `path` is gone or a symbolic link. The target of a link may be hidden, or has its own rule."""
     try:
         place = os.open(path, os.O_PATH | os.O_NOFOLLOW)
-    except (FileNotFoundError, PermissionError):
+    except FileNotFoundError, PermissionError:
         return
     try:
         mode = os.fstat(place).st_mode

@@ -2,13 +2,12 @@
 
 from collections.abc import Callable, Hashable
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
-T = TypeVar("T")
 _ANSWERS: Final[dict[Hashable, Any]] = {}
 
 
-def ask_once(program: Path, question: Callable[[Path], T | None]) -> T | None:
+def ask_once[T](program: Path, question: Callable[[Path], T | None]) -> T | None:
     """Return `question(program)`, cached until the program's file changes. A result of None is not cached."""
     file = program.stat()
     key = (question, program, file.st_ino, file.st_size, file.st_ctime_ns)

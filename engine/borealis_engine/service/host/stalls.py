@@ -17,7 +17,7 @@ def find_bottleneck(cgroup: Path = CGROUP) -> str | None:
         return None
     try:
         stalls = {name: float(_AVERAGE.findall((cgroup / f"{name}.pressure").read_text())[0]) for name in RESOURCES}
-    except (OSError, IndexError):
+    except OSError, IndexError:
         return None
     worst = max(stalls, key=stalls.__getitem__)
     return worst if stalls[worst] >= STALLED_PERCENT else ""

@@ -34,7 +34,7 @@ def measure_container(cgroup: Path = CGROUP) -> Usage | None:
         page_tables = values.get("pagetables", 0)  # each backend has its own for the shared buffers
         private = values["anon"] + page_tables
         return Usage(cpu_s=values["usage_usec"] / 1e6, private=private, shared=values["shmem"], page_tables=page_tables)
-    except (OSError, KeyError, ValueError):
+    except OSError, KeyError, ValueError:
         return None
 
 

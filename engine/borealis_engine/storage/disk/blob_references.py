@@ -38,7 +38,7 @@ class _Masks(NamedTuple):
     needed: int = 0  # by complete images
     borrowed: int = 0
 
-    def unite(self, other: "_Masks") -> "_Masks":
+    def unite(self, other: _Masks) -> _Masks:
         return _Masks(self.listed | other.listed, self.needed | other.needed, self.borrowed | other.borrowed)
 
 

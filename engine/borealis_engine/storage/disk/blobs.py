@@ -110,7 +110,7 @@ class Blobs:
 
     # --- blobs -----------------------------------------------------------------------------------------------------
 
-    def begin(self, blob: str, size: int) -> "BlobUpload":
+    def begin(self, blob: str, size: int) -> BlobUpload:
         """Begin to store a blob of `size` bytes. Raise BlobUnknown if `blob` is not a digest.
 
         A blob that is here may be stored again, to replace a damaged one.
@@ -195,7 +195,7 @@ class Blobs:
         try:
             for _ in self.check(blob):
                 pass
-        except (BlobUnknown, DiskCorrupt):
+        except BlobUnknown, DiskCorrupt:
             return True
         return False
 

@@ -11,9 +11,9 @@ import mmap
 import os
 import threading
 from collections.abc import Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
-Buffer: TypeAlias = bytes | bytearray | memoryview
+type Buffer = bytes | bytearray | memoryview
 
 PAGE: Final = 4096
 # open(2) failed for lack of a descriptor or of memory; the disk is sound

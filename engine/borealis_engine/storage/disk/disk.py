@@ -11,12 +11,12 @@ import os
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 from borealis_engine.storage.disk import direct as past_cache
 from borealis_engine.storage.disk.direct import EXHAUSTED, PAGE, Direct, write_all
 
-Buffer: TypeAlias = past_cache.Buffer
+type Buffer = past_cache.Buffer
 
 _IOV_MAX = 512
 _DSYNC = getattr(os, "RWF_DSYNC", 0)  # missing in a Python that was built for an old C library, as conda's is

@@ -13,7 +13,7 @@ Invariant: a hole without either proof is never filled.
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.storage.disk.frames import FRAME, LAST, Frame, ReadAt, find_later, render_frame, scan
@@ -55,7 +55,7 @@ class Lost:
     crc: int | None
 
 
-Reading: TypeAlias = tuple[Lost, ...]
+type Reading = tuple[Lost, ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -95,7 +95,7 @@ class Images:
             finally:
                 file.close()
 
-    def begin(self, image: str, size: int) -> "Upload":
+    def begin(self, image: str, size: int) -> Upload:
         """Begin to store an initial page image of `size` bytes, whose SHA-256 digest is `image`.
 
         Raise ImageUnknown if `image` is not a well-formed digest.

@@ -9,7 +9,7 @@ import secrets
 import threading
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.storage.disk.bulk_load import BulkLoad
@@ -23,7 +23,6 @@ from borealis_engine.storage.disk.records import LOGGED, PIECE, Part, parts, ren
 from borealis_engine.storage.disk.summaries import FileSummary, Summaries
 from borealis_engine.volume.core.journal import DurableState, Logged, Record, apply
 
-T = TypeVar("T")
 NONCE = 4
 SLACK = 16 * 1024  # bytes; allows for frame headers and other records between the log's frames
 
@@ -306,7 +305,7 @@ class Journal:
             last.unfill()  # happens within a second of the first commits, when the durable LSN is journaled
         return last.header.number, offset
 
-    def _trying(self, work: Callable[[], T]) -> T:
+    def _trying[T](self, work: Callable[[], T]) -> T:
         """Call `work` and return its result. If it raises, mark the journal as permanently unusable."""
         try:
             return work()

@@ -143,7 +143,7 @@ def _is_of(disk: Disk, cluster_uid: str) -> bool:
     """Return whether the disk holds an intact configuration of this cluster."""
     try:
         return parse(read_volume(disk)).cluster_uid == cluster_uid
-    except (DiskCorrupt, ValueError):
+    except DiskCorrupt, ValueError:
         return False
 
 

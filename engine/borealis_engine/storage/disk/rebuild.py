@@ -35,7 +35,7 @@ def rebuild_if_due(disk: Disk, given: VolumeConfig, member: str) -> bool:
             kept = parse(read_volume(disk))
         except FormatTooNew:
             return False  # the node refuses that disk
-        except (DiskCorrupt, ValueError):
+        except DiskCorrupt, ValueError:
             kept = None
         if not _is_due(disk, given, kept, member):
             return False

@@ -6,7 +6,7 @@ Each journal file begins with a STATE frame, a copy of the node's state, so it c
 import json
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict
-from typing import Any, Final, TypeAlias, assert_never
+from typing import Any, Final, assert_never
 
 from borealis_engine.contract.formats import FormatTooNew, add_unknown
 from borealis_engine.contract.volume import Epoch, Lsn
@@ -56,7 +56,7 @@ _FIELDS: Final = {  # that this release knows, by the kind of the frame
     TRIMMED: ("floor",),
 }
 
-Part: TypeAlias = tuple[int, int, Buffer]  # kind, LSN and payload of one frame
+type Part = tuple[int, int, Buffer]  # kind, LSN and payload of one frame
 
 
 def render_batch(nonce: bytes, batch: int, parts: Sequence[Part]) -> list[Buffer]:

@@ -103,7 +103,7 @@ class PrivateBlobs:
             else:
                 self._spare.discard(blob)
 
-    def begin(self, blob: PrivateBlob) -> "PrivateUpload":
+    def begin(self, blob: PrivateBlob) -> PrivateUpload:
         """Start the upload of a spilled blob. Raise BlobUnknown if its name or its owner's lease ID is malformed."""
         if not _FILE.fullmatch(blob.file.removeprefix(f"{FOLDER}/")) or not blob.size:
             raise BlobUnknown(f"{blob.file[:200]!r} is not the name of a private blob")

@@ -85,7 +85,7 @@ class Summaries:
         """Return the summary of journal file `number`, or None if there is none or it is damaged."""
         try:
             return _load(read_note(self._disk, name_of(number)))
-        except (DiskCorrupt, KeyError, TypeError, ValueError):
+        except DiskCorrupt, KeyError, TypeError, ValueError:
             return None
 
     def remove(self, number: int) -> None:

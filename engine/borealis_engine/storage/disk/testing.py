@@ -54,7 +54,7 @@ class _Inode:
             self.unreadable -= set(range(offset // SECTOR, (offset + len(data) - 1) // SECTOR + 1))
         self.apply(self.cached, offset, data)
 
-    def survive(self, chance: random.Random) -> "_Inode":
+    def survive(self, chance: random.Random) -> _Inode:
         """Return the file after a power cut: each pending sector is kept or lost at random."""
         left = bytearray(self.durable)
         for offset, data in self.pending:
@@ -114,7 +114,7 @@ class FakeDisk:
         self._durable: dict[str, _Inode] = {}
         self._pending: list[_NameChange] = []  # since the last sync of their folders
 
-    def crash(self, chance: random.Random) -> "FakeDisk":
+    def crash(self, chance: random.Random) -> FakeDisk:
         """Return the disk as found after a power cut at this moment. This one must not be used any more."""
         after = FakeDisk(capacity=self.capacity)
         after.now = self.now
@@ -140,14 +140,14 @@ class FakeDisk:
         """Return the bytes in all files."""
         return sum(len(inode.cached) for inode in self._names.values())
 
-    def create(self, name: str) -> "FakeFile":
+    def create(self, name: str) -> FakeFile:
         """Create an empty file."""
         self._want_descriptor()
         inode = _Inode()
         self._change(_NameChange(name, inode))
         return FakeFile(self, inode)
 
-    def open(self, name: str) -> "FakeFile":
+    def open(self, name: str) -> FakeFile:
         """Open an existing file, or raise FileNotFoundError."""
         self._want_descriptor()
         if name not in self._names:

@@ -10,12 +10,11 @@ import threading
 import time
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from borealis_engine.volume.transport.tasks import STEP_S, expect_within, report_end
 
 log = logging.getLogger(__name__)
-T = TypeVar("T")
 
 SHORTEST_S: Final = 0.01  # seconds; shorter pauses add up until they reach it
 BUSY_S: Final = 0.05  # how long an append in progress is waited for
@@ -128,7 +127,7 @@ class Background:
         self._wake.clear()
         self.begin_step()
 
-    def ask(self, question: Coroutine[Any, Any, T]) -> T:
+    def ask[T](self, question: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine in the event loop and return its result. After `stop`, cancel it and raise Stopped."""
         if self._loop is None:
             raise RuntimeError("not started")

@@ -1,7 +1,7 @@
 """Types that identify a damaged file on a storage node's disk."""
 
 from collections.abc import Callable
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 
 class StoredBlob(NamedTuple):
@@ -13,5 +13,5 @@ class StoredBlob(NamedTuple):
     name: str
 
 
-Subject: TypeAlias = int | str | StoredBlob  # a journal file by its number, image 0 by its digest, a blob
-DamageReport: TypeAlias = Callable[[Subject, Exception], None]  # called by any thread, not under the shell's lock
+type Subject = int | str | StoredBlob  # a journal file by its number, image 0 by its digest, a blob
+type DamageReport = Callable[[Subject, Exception], None]  # called by any thread, not under the shell's lock

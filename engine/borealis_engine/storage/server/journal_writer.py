@@ -4,7 +4,6 @@ import threading
 import time
 from collections.abc import Callable
 from functools import partial
-from typing import ParamSpec
 
 from borealis_engine.storage.disk.member import Store
 from borealis_engine.storage.server.fault_isolation import retry_without_memory
@@ -12,8 +11,6 @@ from borealis_engine.storage.server.metrics import StorageMetrics
 from borealis_engine.storage.server.preallocation import Preallocation
 from borealis_engine.storage.server.space import Space
 from borealis_engine.volume.core.effects import Conn
-
-P = ParamSpec("P")
 
 
 class JournalWriter:
@@ -41,7 +38,9 @@ class JournalWriter:
             return None
         return syncing[:2]
 
-    def sync(self, conn: Conn | None, size: int, write: Callable[P, None], *args: P.args, **named: P.kwargs) -> bool:
+    def sync[**P](
+        self, conn: Conn | None, size: int, write: Callable[P, None], *args: P.args, **named: P.kwargs
+    ) -> bool:
         """Call `write`, which writes and syncs `size` bytes of log, and record its duration in the metrics.
 
         If it fails, take the node out of service and return False. `conn` is the connection that the calling thread

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing
 from functools import partial
-from typing import ParamSpec, Protocol, TypeVar, assert_never
+from typing import Protocol, assert_never
 
 from borealis_engine.contract.volume import Member, MemberId, VolumeConfig
 from borealis_engine.service.backoff import Backoff
@@ -34,8 +34,6 @@ from borealis_engine.volume.transport.tasks import Tasks, watch_job
 
 log = logging.getLogger(__name__)
 REPORT_S = 0.001  # seconds until the first failure of a transfer is reported
-P = ParamSpec("P")
-R = TypeVar("R")
 
 BACKLOG = 16 << 20  # bytes waiting for the disk before pulling pauses
 
@@ -145,7 +143,7 @@ class PeerFetch:
             raise ImageUnknown("no disk")
         return self._shell.store
 
-    async def _in_thread(self, work: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
+    async def _in_thread[**P, R](self, work: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
         call = partial(work, *args, **kwargs)
         return await asyncio.get_running_loop().run_in_executor(self._shell.disk_thread, call)
 
@@ -210,7 +208,7 @@ class PeerFetch:
         if not transfer.sourcing.done:
             shell.input(lambda now: node.transfers.pull_failed(effect.token, now))
 
-    async def _read_from(self, transfer: "Transfer", donor: MemberId) -> None:
+    async def _read_from(self, transfer: Transfer, donor: MemberId) -> None:
         """Fetch the log ranges queued for storage node `donor` over one connection, until done or that node fails."""
         queue = transfer.queues[donor]
         failed = True
@@ -237,7 +235,7 @@ class PeerFetch:
                 transfer.sourcing.ended(donor, failed=True)
                 transfer.moved.set()
 
-    async def _arrived(self, transfer: "Transfer", donor: MemberId, piece: LogData) -> None:
+    async def _arrived(self, transfer: Transfer, donor: MemberId, piece: LogData) -> None:
         """Handle a piece of log that was fetched from another storage node during catch-up.
 
         Pieces may arrive out of order, and are passed to the node's state machine in LSN order. Then wait if too much

@@ -83,7 +83,7 @@ class ScrubPosition:
     def _read(self) -> str:
         try:
             return read_note(self._disk, FILE)
-        except (DiskCorrupt, Exhausted):  # also if there is no such file. The round then verifies all
+        except DiskCorrupt, Exhausted:  # also if there is no such file. The round then verifies all
             return ""
 
 

@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import partial
-from typing import Final, TypeAlias, assert_never, cast
+from typing import Final, assert_never, cast
 
 from borealis_engine.contract.volume import Epoch, Lsn, VolumeConfig
 from borealis_engine.storage.disk.disk import DIRECT_FROM
@@ -56,7 +56,7 @@ BACKLOG_HIGH: Final = 32 << 20  # above this backlog in bytes, the node stops re
 BACKLOG_LOW: Final = 8 << 20
 
 # Effects that block on a disk or a peer
-Work: TypeAlias = fx.Persist | fx.StoreImage | fx.ServeLog | fx.ServeFeed | fx.ServeImage | fx.AnswerPages | fx.Adopt
+type Work = fx.Persist | fx.StoreImage | fx.ServeLog | fx.ServeFeed | fx.ServeImage | fx.AnswerPages | fx.Adopt
 
 
 class Shell:

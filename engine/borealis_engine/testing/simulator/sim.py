@@ -13,14 +13,11 @@ from concurrent.futures import ProcessPoolExecutor
 from dataclasses import replace
 from functools import reduce
 from operator import add
-from typing import TypeVar
 
 from borealis_engine.testing.simulator.attempt import Outcome, attempt, shrink
 from borealis_engine.testing.simulator.schedules.plan import FAULTS_S, Plan, list_plans, numbers
 from borealis_engine.testing.simulator.world import Totals
 
-T = TypeVar("T")
-R = TypeVar("R")
 SHOWN = ("elections", "truncations", "crashes", "replaced", "dropped", "acked_bytes")
 SHOWN_GLOBAL = ("switchovers", "switched", "failovers", "diverged")
 
@@ -62,7 +59,7 @@ def _many(seeds: range, regions: int | None, jobs: int) -> int:
     return 1 if failures or idle or totals.committed * 2 < len(plans) - several else 0
 
 
-def spread(work: Callable[[T], R], items: Iterable[T], jobs: int, chunk: int = 1) -> Iterator[R]:
+def spread[T, R](work: Callable[[T], R], items: Iterable[T], jobs: int, chunk: int = 1) -> Iterator[R]:
     """Yield the results of `work` on each item, in order. The work is done in `jobs` processes."""
     if jobs == 1:
         yield from map(work, items)

@@ -52,7 +52,7 @@ class Totals:
     failovers: int = 0
     diverged: int = 0  # volumes that ended with log that their primary lacks
 
-    def __add__(self, other: "Totals") -> "Totals":
+    def __add__(self, other: Totals) -> Totals:
         return Totals(**{name: getattr(self, name) + getattr(other, name) for name in Totals.__slots__})
 
 

@@ -7,14 +7,14 @@ and gets the error then.
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_engine.volume.core.messages import MAX_RANGES
 from borealis_engine.volume.proto.frames import PIECE
 from borealis_engine.volume.proto.manifest import Piece
 from borealis_engine.volume.transport.tasks import start_task
 
-ReadBatch: TypeAlias = Callable[[Sequence[Piece]], Awaitable[Mapping[Piece, bytes]]]  # leaves out what it cannot read
+type ReadBatch = Callable[[Sequence[Piece]], Awaitable[Mapping[Piece, bytes]]]  # leaves out what it cannot read
 SMALL: Final = 128 << 10  # bytes; a larger piece is worth a request of its own
 
 

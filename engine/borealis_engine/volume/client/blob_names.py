@@ -2,12 +2,11 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import TypeAlias
 
 from borealis_engine.volume.proto.manifest import Manifest, Piece
 from borealis_engine.volume.proto.shards import BlobEntry, list_inline, list_live
 
-ReadPiece: TypeAlias = Callable[[Piece], Awaitable[bytes]]
+type ReadPiece = Callable[[Piece], Awaitable[bytes]]
 
 
 async def scan_names(manifest: Manifest, read: ReadPiece) -> AsyncIterator[dict[str, BlobEntry]]:

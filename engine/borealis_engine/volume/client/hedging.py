@@ -6,12 +6,10 @@ others are no longer waited for.
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Final, TypeVar
+from typing import Final
 
 from borealis_engine.contract.volume import Member
 from borealis_engine.volume.transport.errors import Disconnected, NetError
-
-T = TypeVar("T")
 
 SILENCE_S: Final = 1.0  # before another node is asked as well
 LISTEN_S: Final = 0.02  # seconds to read waiting answers before a node counts as silent: this process may stall
@@ -35,7 +33,7 @@ class Hearing:
         return self._loop.time() - self._at
 
 
-async def ask_in_turn(
+async def ask_in_turn[T](
     members: Iterable[Member],
     ask: Callable[[Member, Hearing], Awaitable[T]],
     failed: Callable[[Member, NetError], None],

@@ -4,7 +4,7 @@ import asyncio
 import logging
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
-from typing import Final, TypeVar
+from typing import Final
 
 from borealis_engine.contract.volume import Member
 from borealis_engine.volume.client.connections import Connections
@@ -14,7 +14,6 @@ from borealis_engine.volume.core.messages import MAX_SPILL_NAMES, ImageFeedback,
 from borealis_engine.volume.proto.bodies import LAYOUTS, TYPES
 from borealis_engine.volume.transport.errors import NetError
 
-Hint = TypeVar("Hint", ImageFeedback, ReleaseBlobs, Replayed)
 log = logging.getLogger(__name__)
 ANSWER_S: Final = 2.0
 RELEASE_S: Final = 10.0
@@ -69,7 +68,7 @@ async def release_blobs(connections: Connections, blobs: Sequence[str]) -> None:
         )
 
 
-async def _tell(
+async def _tell[Hint: (ImageFeedback, ReleaseBlobs, Replayed)](
     connections: Connections, node: Member, hint: Hint, seconds: float, *, outdated: Hint | None = None
 ) -> Hint | None:
     """Send an advisory message. Return the node's answer, `outdated` if it is too old, or None if it is unreachable."""

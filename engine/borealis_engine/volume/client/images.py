@@ -16,7 +16,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import IO, Final, TypeAlias, TypeVar
+from typing import IO, Final
 
 from crc32c import crc32c
 
@@ -39,9 +39,8 @@ from borealis_engine.volume.transport.errors import Disconnected, NetError, Requ
 from borealis_engine.volume.transport.tasks import start_task
 
 log = logging.getLogger(__name__)
-T = TypeVar("T")
-Ask: TypeAlias = Callable[["ImageClient", Member, Hearing], Awaitable[T]]  # asks a node of a volume
-AskStore: TypeAlias = Callable[[BlobStore], Awaitable[T]]
+type Ask[T] = Callable[["ImageClient", Member, Hearing], Awaitable[T]]  # asks a node of a volume
+type AskStore[T] = Callable[[BlobStore], Awaitable[T]]
 
 LIST_S: Final = 1.0  # seconds to wait for the image lists of all members
 ALL: Final = 7  # members, while one of the six is replaced
@@ -63,7 +62,7 @@ class BlobHost:
     member: Member
 
 
-Locate: TypeAlias = Callable[[str], BlobHost | None]  # see `ImageClient.locate`
+type Locate = Callable[[str], BlobHost | None]  # see `ImageClient.locate`
 
 
 class ImageClient:
@@ -263,7 +262,7 @@ class ImageClient:
     def _is_stored(self, blob: str) -> bool:
         return blob in self._stored and time.monotonic() - self._stored[blob] < STORED_S
 
-    async def _ask(self, blob: str, ask: Ask[T], ask_store: AskStore[T]) -> T:
+    async def _ask[T](self, blob: str, ask: Ask[T], ask_store: AskStore[T]) -> T:
         """Request a blob from the storage nodes with `ask`, or from the backup with `ask_store`.
 
         Return the first valid response. Retry for PATIENCE_S seconds while any of them may have the blob.
@@ -290,7 +289,7 @@ class ImageClient:
                 raise kind(f"no storage node gives blob {blob}: {_describe_errors(errors)}")
             await backoff.wait()
 
-    async def _ask_briefly(self, blob: str, ask: Ask[T]) -> T | None:
+    async def _ask_briefly[T](self, blob: str, ask: Ask[T]) -> T | None:
         """Make one quick attempt to read a blob from the storage nodes. None means that the backup must be read.
 
         The attempt is skipped if a recent one for the same blob has failed.
@@ -302,7 +301,7 @@ class ImageClient:
                 self._stored[blob] = time.monotonic()
             return answer
 
-    async def _ask_backup(self, blob: str, ask: AskStore[T], errors: dict[str, Exception]) -> T | None:
+    async def _ask_backup[T](self, blob: str, ask: AskStore[T], errors: dict[str, Exception]) -> T | None:
         """Read a blob from the backup that this volume was restored from, if it still depends on that backup for it.
 
         A failure is recorded in `errors`.
@@ -314,7 +313,7 @@ class ImageClient:
             errors[BACKUP] = error
         return None
 
-    async def _ask_round(
+    async def _ask_round[T](
         self, blob: str, ask: Ask[T], errors: dict[str, Exception], *, briefly: bool = False
     ) -> T | None:
         """Request a blob once from each storage node of this volume and of the volumes that it was cloned from.

@@ -12,7 +12,7 @@ import logging
 import time
 from collections import defaultdict
 from collections.abc import Sequence
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 from borealis_engine.contract.insights import CHUNK_S, KEPT_S, ChunkName, HistoryPage
 from borealis_engine.contract.volume import Member, MemberId
@@ -25,8 +25,7 @@ from borealis_engine.volume.proto.bodies import INSIGHTS
 from borealis_engine.volume.transport.errors import Disconnected, NetError
 
 log = logging.getLogger(__name__)
-A = TypeVar("A", ChunkData, ChunkList)
-Copies: TypeAlias = Sequence[tuple[ChunkName, Member]]  # of one chunk, the highest version first
+type Copies = Sequence[tuple[ChunkName, Member]]  # of one chunk, the highest version first
 ANSWER_S: Final = 2.0
 PAGE_BYTES: Final = 1 << 20
 PAGE_S: Final = 2.0  # the probe port closes a connection after 10 s
@@ -124,7 +123,7 @@ class ChunkExchange:
             return chunk.text
         return base64.b64encode(keys.open(_name_purpose(chunk.name), base64.b64decode(chunk.text))).decode()
 
-    async def _ask(self, member: Member, request: ChunkRequest, kind: type[A]) -> A | None:
+    async def _ask[A: (ChunkData, ChunkList)](self, member: Member, request: ChunkRequest, kind: type[A]) -> A | None:
         """Send a request to a member, and return its answer. On failure, return None with the reason in `failures`."""
         if member.id in self.failures:
             return None

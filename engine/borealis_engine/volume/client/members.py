@@ -105,7 +105,7 @@ class Members:
                 nearer._origins, self._origins = self._origins, [nearer, *self._origins]
 
     @property
-    def origins(self) -> Sequence["Members"]:
+    def origins(self) -> Sequence[Members]:
         """Return the volumes that this one was cloned from and may still read blobs from, its direct source first."""
         return self._origins
 
@@ -209,7 +209,7 @@ class Members:
                 return member
         raise Disconnected(f"member {id} is not in generation {self._config.generation}")
 
-    def read_log(self, id: MemberId, *, start: Lsn, upto: Lsn, epoch: Epoch) -> AsyncGenerator[m.LogData, None]:
+    def read_log(self, id: MemberId, *, start: Lsn, upto: Lsn, epoch: Epoch) -> AsyncGenerator[m.LogData]:
         """Yield a member's log [start, upto). Wrap in `contextlib.aclosing` if the iteration may end early."""
         return requests.read_log(self._endpoint, self.member(id), start=start, upto=upto, epoch=epoch)
 
@@ -225,7 +225,7 @@ class Members:
         batched: bool = False,
         paced: bool = False,
         on_open: requests.OnOpen | None = None,
-    ) -> AsyncGenerator[m.Feed, None]:
+    ) -> AsyncGenerator[m.Feed]:
         """Stream a member's log from `start` up to the durable LSN as it advances. Wrap in `contextlib.aclosing`.
 
         With `batched`, log arrives ten times a second instead of after each commit, and with `paced` thirty times.
@@ -235,7 +235,7 @@ class Members:
             self._endpoint, self.member(id), start=start, batched=batched, paced=paced, on_open=on_open
         )
 
-    def get_image(self, id: MemberId, image: str) -> AsyncGenerator[m.ImageData, None]:
+    def get_image(self, id: MemberId, image: str) -> AsyncGenerator[m.ImageData]:
         """Yield the initial page image from a member in pieces, and verify its digest."""
         return requests.get_image(self._endpoint, self.member(id), image)
 

@@ -6,7 +6,6 @@ Invariant: returned data is contiguous and, for images, has the requested digest
 import hashlib
 from collections.abc import AsyncGenerator, AsyncIterable, Callable
 from contextlib import aclosing
-from typing import TypeAlias, TypeVar
 
 from borealis_engine.contract.volume import Epoch, Lsn, Member
 from borealis_engine.volume.core import messages as m
@@ -14,8 +13,7 @@ from borealis_engine.volume.transport.channel import Endpoint
 from borealis_engine.volume.transport.dial import Conversation, converse
 from borealis_engine.volume.transport.errors import Disconnected
 
-M = TypeVar("M", bound=m.Message)
-OnOpen: TypeAlias = Callable[[Conversation], None]
+type OnOpen = Callable[[Conversation], None]
 
 STORE_S = 60.0  # a node may take so long to make an image durable
 FEED_SILENCE_S = 3.0  # nodes send an empty Feed each second when there is nothing new
@@ -23,7 +21,7 @@ FEED_SILENCE_S = 3.0  # nodes send an empty Feed each second when there is nothi
 
 async def read_log(
     endpoint: Endpoint, member: Member, *, start: Lsn, upto: Lsn, epoch: Epoch
-) -> AsyncGenerator[m.LogData, None]:
+) -> AsyncGenerator[m.LogData]:
     """Return the log from `start` to `upto` in contiguous pieces, as far as the node holds it (may end early)."""
     async with (
         converse(endpoint, member) as conversation,
@@ -35,7 +33,7 @@ async def read_log(
 
 async def read_on(
     conversation: Conversation, member: Member, *, start: Lsn, upto: Lsn, epoch: Epoch
-) -> AsyncGenerator[m.LogData, None]:
+) -> AsyncGenerator[m.LogData]:
     """Yield a storage node's log from `start` to `upto`, as far as the node has it, over an open connection.
 
     The node refuses unless its last epoch is `epoch`. With 0, it accepts any epoch but sends only durable log.
@@ -66,7 +64,7 @@ async def subscribe(
     batched: bool = False,
     paced: bool = False,
     on_open: OnOpen | None = None,
-) -> AsyncGenerator[m.Feed, None]:
+) -> AsyncGenerator[m.Feed]:
     """Stream a storage node's durable log from `start` on, for as long as the caller iterates.
 
     The node sends log after each commit, or else 10 times a second with `batched`, or 30 times with `paced`. A message,
@@ -81,7 +79,7 @@ async def subscribe(
             yield expect(await conversation.receive(FEED_SILENCE_S), m.Feed)
 
 
-async def get_image(endpoint: Endpoint, member: Member, image: str) -> AsyncGenerator[m.ImageData, None]:
+async def get_image(endpoint: Endpoint, member: Member, image: str) -> AsyncGenerator[m.ImageData]:
     """Yield the blob in contiguous pieces. Raise Disconnected after the last one if the digest is not `image`."""
     digest = hashlib.sha256()
     at = 0
@@ -110,7 +108,7 @@ async def put_image(endpoint: Endpoint, member: Member, *, image: str, size: int
         expect(await conversation.receive(STORE_S), m.ImageStored)
 
 
-def expect(message: m.Message, kind: type[M]) -> M:
+def expect[M: m.Message](message: m.Message, kind: type[M]) -> M:
     """Return the message if it has the type `kind`; otherwise raise Disconnected."""
     if not isinstance(message, kind):
         raise Disconnected(f"{type(message).__name__} came where {kind.__name__} was due")

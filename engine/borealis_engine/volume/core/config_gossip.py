@@ -7,7 +7,7 @@ configuration if that is a valid direct successor of its own, or if two peers ha
 refuses all requests.
 """
 
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_engine.contract.encryption import may_replace
 from borealis_engine.contract.volume import Member, MemberId, VolumeConfig, malformation
@@ -15,7 +15,7 @@ from borealis_engine.volume.core.journal import NOBODY
 from borealis_engine.volume.core.messages import Reason, Refused
 
 WITNESSES: Final = 2  # peers that must agree on a configuration that is not a direct successor
-Identities: TypeAlias = tuple[tuple[str, str, str], ...]
+type Identities = tuple[tuple[str, str, str], ...]
 
 
 def is_retired(config: VolumeConfig, member: MemberId) -> bool:
@@ -63,7 +63,7 @@ def config_of(refused: Refused) -> VolumeConfig | None:
         return None
     try:
         return VolumeConfig.from_json(refused.config)
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         return None
 
 

@@ -7,12 +7,9 @@ that lies behind a gap before the log that fills the gap, and would refuse it.
 """
 
 from collections.abc import Callable
-from typing import Generic, TypeVar
-
-E = TypeVar("E")
 
 
-class Drain(Generic[E]):
+class Drain[E]:
     """Executes a state machine's requested actions (effects) in order, even if `run` is called reentrantly."""
 
     __slots__ = ("_at_work", "_carry_out", "_effects")

@@ -6,7 +6,7 @@ responses that depend on the written records, so no response precedes durability
 """
 
 from dataclasses import dataclass
-from typing import NamedTuple, NewType, TypeAlias
+from typing import NamedTuple, NewType
 
 from borealis_engine.contract.volume import Epoch, Lsn, MemberId, VolumeConfig
 from borealis_engine.volume.core.journal import Record
@@ -197,7 +197,7 @@ class Adopt:
     config: VolumeConfig
 
 
-NodeEffect: TypeAlias = (
+type NodeEffect = (
     Persist | Send | Close | Pull | LoadImage | CancelPull | PullImage | StoreImage
     | ServeLog | ServeFeed | ServeImage | AnswerPages | KeepImages | Readable | Truncated | OutOfService | Adopt
 )  # fmt: skip
@@ -292,6 +292,6 @@ class ConfigLearned:
     config: VolumeConfig
 
 
-ProposerEffect: TypeAlias = (
+type ProposerEffect = (
     SendTo | Reconnect | Waiting | NeedImage | Elected | DurableAdvanced | Fenced | LeaseLost | ConfigLearned
 )

@@ -7,7 +7,7 @@ simulator all use it.
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Final, NamedTuple, TypeAlias, assert_never
+from typing import Final, NamedTuple, assert_never
 
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.volume.core.errors import SafetyViolated
@@ -86,7 +86,7 @@ class Committed:
     lsn: Lsn
 
 
-Record: TypeAlias = Promised | Resigned | Withdrawn | Entered | Logged | Committed | Trimmed
+Record = Promised | Resigned | Withdrawn | Entered | Logged | Committed | Trimmed
 
 
 class DurableState(NamedTuple):
@@ -120,11 +120,11 @@ class DurableState(NamedTuple):
             return history[-1].epoch
         return epoch_of(self.held)
 
-    def agrees(self, other: "DurableState") -> bool:
+    def agrees(self, other: DurableState) -> bool:
         """Return whether two states are equal, ignoring fields that only a later release understands."""
         return self._replace(unknown=other.unknown) == other
 
-    def extended(self, size: int) -> "DurableState":
+    def extended(self, size: int) -> DurableState:
         """Return a copy of the state whose log is `size` bytes longer.
 
         This runs for every append, so it avoids the slower `NamedTuple._replace`.

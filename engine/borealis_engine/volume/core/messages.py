@@ -8,7 +8,7 @@ are NamedTuples, here and in the module `effects`, because a frozen dataclass ta
 
 from dataclasses import dataclass, field
 from enum import IntEnum
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from borealis_engine.contract.volume import Epoch, Generation, Lsn
 
@@ -70,7 +70,7 @@ class EpochStart:
             object.__setattr__(self, "timeline", self.epoch)
 
 
-History: TypeAlias = tuple[EpochStart, ...]
+type History = tuple[EpochStart, ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -498,9 +498,9 @@ class ListChunks:
     until: int
 
 
-ChunkRequest: TypeAlias = ChunkData | GetChunk | ListChunks
-SpillRequest: TypeAlias = BeginSpill | PutSpill | GetSpill | RenewSpill | ProtectSpill | ListSpill | EndSpill
-PageRequest: TypeAlias = (  # requests that do not concern the log
+ChunkRequest = ChunkData | GetChunk | ListChunks
+SpillRequest = BeginSpill | PutSpill | GetSpill | RenewSpill | ProtectSpill | ListSpill | EndSpill
+PageRequest = (  # requests that do not concern the log
     PutBlob
     | GetBlob
     | GetRanges
@@ -719,7 +719,7 @@ class Refused:
     message: str
 
 
-Message: TypeAlias = (
+Message = (
     PreVote
     | Prepare
     | BeginEpoch

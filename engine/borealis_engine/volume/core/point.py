@@ -16,7 +16,7 @@ class Point:
     image: str = ""  # name of a Snapshot's own image, which has its own log
 
     @classmethod
-    def parse(cls, text: str) -> "Point":
+    def parse(cls, text: str) -> Point:
         """Parse `latest`, an LSN (`X/X`), a time (RFC 3339) or `image:NAME`. Raise ValueError for anything else."""
         if text == "latest":
             return cls()

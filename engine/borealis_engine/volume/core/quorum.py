@@ -8,12 +8,11 @@ The code calls a voting set a "six", even in a development volume, which has few
 """
 
 from collections.abc import Collection, Iterable, Mapping
-from typing import TypeAlias
 
 from borealis_engine.contract.volume import MEMBERS, MemberId, VolumeConfig, majority
 from borealis_engine.volume.core.messages import Position
 
-Sixes: TypeAlias = tuple[frozenset[MemberId], ...]  # four members of each must agree
+type Sixes = tuple[frozenset[MemberId], ...]  # four members of each must agree
 
 
 def sixes(config: VolumeConfig) -> Sixes:

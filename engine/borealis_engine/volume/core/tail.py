@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_engine.contract.volume import Lsn
 
@@ -22,7 +22,7 @@ class LogEnd:
     padding: int = 0
 
 
-Scan: TypeAlias = Callable[[Lsn, bytes], LogEnd | None]
+type Scan = Callable[[Lsn, bytes], LogEnd | None]
 """`scan(start, tail)` returns the end of the last complete record in `tail`, or None if no record ends there.
 
 `tail` is log from `start`, which is a multiple of ALIGN or the image's first byte. The first call gets the end of the

@@ -45,7 +45,7 @@ class KeyRing:
         return f"KeyRing(ids={list(self.key_ids)})"
 
     @classmethod
-    def generate(cls) -> "KeyRing":
+    def generate(cls) -> KeyRing:
         """Return a ring with one random data key."""
         return cls([os.urandom(KEY_BYTES)])
 
@@ -66,7 +66,7 @@ class KeyRing:
         """Return the data keys, the current one first, so that they can be wrapped."""
         return tuple(self._keys.values())
 
-    def inherit(self, other: "KeyRing") -> None:
+    def inherit(self, other: KeyRing) -> None:
         """Add the data keys of `other` to this ring.
 
         If this ring was empty, it also adopts the current key of `other`.

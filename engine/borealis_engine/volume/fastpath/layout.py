@@ -9,7 +9,7 @@ not loaded if that digest differs. Add a field or a limit only in this module.
 import ctypes
 from collections.abc import Iterator
 from hashlib import sha256
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_engine.contract.volume import MEMBERS
 from borealis_engine.volume.core.leading import leader_fastpath
@@ -394,7 +394,7 @@ SIGNATURES: Final = {
     **walk_layout.SIGNATURES,
 }
 
-Field: TypeAlias = tuple[str, str, int, int]  # name, type in C, how many of it (0: no array), offset
+type Field = tuple[str, str, int, int]  # name, type in C, how many of it (0: no array), offset
 
 _IN_C: Final[dict[type, str]] = {
     **{u8: "uint8_t", u32: "uint32_t", u64: "uint64_t", i32: "int32_t", i64: "int64_t", f64: "double"},

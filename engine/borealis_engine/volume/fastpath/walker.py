@@ -31,7 +31,7 @@ class RowTally:
     deleted: int = 0
     updated: int = 0
 
-    def include(self, other: "RowTally | WalkTally") -> None:
+    def include(self, other: RowTally | WalkTally) -> None:
         """Add the row counts of `other` to this tally."""
         self.added += other.added
         self.deleted += other.deleted

@@ -67,5 +67,5 @@ def explain_expiry(facts: Mapping[str, Any] | None, renewal: Mapping[str, Any]) 
 def _ask(request: Any) -> Mapping[str, Any]:
     try:
         return dict(request())
-    except (InvalidRequest, Forbidden):
+    except InvalidRequest, Forbidden:
         return {}

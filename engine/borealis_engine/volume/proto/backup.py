@@ -71,7 +71,7 @@ class LogSpan:
         return f"{LOG}/{self.start:016X}-{self.end:016X}"
 
     @classmethod
-    def parse(cls, name: str) -> "LogSpan":
+    def parse(cls, name: str) -> LogSpan:
         """Parse the LSN range from a log segment's object name. Raise ObjectMalformed if the name is invalid."""
         try:
             start, end = (Lsn(int(each, 16)) for each in name.rpartition("/")[2].split("-"))

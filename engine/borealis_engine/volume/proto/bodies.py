@@ -9,7 +9,7 @@ import struct
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from operator import attrgetter
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from borealis_engine.contract.versions import LOG_VERSIONS
 from borealis_engine.volume.core import messages as m
@@ -23,7 +23,7 @@ from borealis_engine.volume.proto.history import (
 )
 from borealis_engine.volume.proto.text import read_text, write_text
 
-Buffer: TypeAlias = bytes | bytearray | memoryview
+type Buffer = bytes | bytearray | memoryview
 SALTED: Final = 7  # the version of the protocol that adds salts, timelines and keys to histories
 SPILLING: Final = 8  # the version that adds private blobs
 CUT: Final = 8  # the version that adds gaps to histories
@@ -46,7 +46,7 @@ class Layout:
     form: struct.Struct
     take: Callable[[Any], tuple[Any, ...]]  # returns the values of a message's fixed fields
     fixed: tuple[str, ...] = ()
-    varying: tuple[tuple[str, "Varying"], ...] = ()
+    varying: tuple[tuple[str, Varying], ...] = ()
     data: bool = False
     since: int = LOG_VERSIONS[0]  # the oldest version of the protocol that has the message; its frames carry it
 

@@ -7,12 +7,11 @@ the field rejects the object.
 """
 
 from collections.abc import Mapping
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from borealis_engine.contract.engines import ENGINES, POSTGRESQL
 from borealis_engine.contract.formats import REQUIRED, parse_value, render_value
 
-T = TypeVar("T")
 UNTAGGED: Final = POSTGRESQL.name  # the engine of an object that names none
 KEYS: Final = {"alignment": "segment_size"}  # the stored key of each field that has another name in the code
 _TAG: Final = "engine"
@@ -58,7 +57,7 @@ def render_stored(value: Any, keys: Mapping[str, str] = KEYS) -> dict[str, Any]:
     return raw
 
 
-def parse_stored(kind: type[T], raw: Mapping[str, Any], keys: Mapping[str, str] = KEYS) -> T:
+def parse_stored[T](kind: type[T], raw: Mapping[str, Any], keys: Mapping[str, str] = KEYS) -> T:
     """Parse a stored JSON object, as written by `render_stored`, into the dataclass `kind`.
 
     `keys` maps field names to the JSON keys under which they are stored. Raise FormatTooNew for an unknown required

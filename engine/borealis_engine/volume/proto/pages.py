@@ -13,7 +13,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import accumulate, islice, pairwise
-from typing import Final, TypeAlias
+from typing import Final
 
 import zstandard
 from crc32c import crc32c
@@ -34,7 +34,7 @@ OVERHEAD: Final = NONCE_BYTES + 16  # bytes by which encryption lengthens a chun
 _ENTRY: Final = struct.Struct("<II")  # size and CRC-32C of a compressed chunk
 _CHUNK: Final = CHUNK_PAGES * PAGE
 # Seals or opens a compressed chunk of one layer. It gets the chunk's number in the layer, and its bytes.
-ChunkCipher: TypeAlias = Callable[[int, bytes | memoryview], bytes | memoryview]
+type ChunkCipher = Callable[[int, bytes | memoryview], bytes | memoryview]
 
 
 def keep_plain(number: int, chunk: bytes | memoryview) -> bytes | memoryview:

@@ -19,7 +19,7 @@ import struct
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import zstandard
 from crc32c import crc32c
@@ -29,7 +29,7 @@ from borealis_engine.volume.proto.manifest import MAX_TEXT, ManifestMalformed, P
 from borealis_engine.volume.proto.pages import CHUNK_PAGES, EXTENT, EXTENT_PAGES, PAGE, Layer
 
 BUCKET_FILES: Final = 32  # what a new number of buckets aims at
-Extent: TypeAlias = tuple[Layer, ...]
+type Extent = tuple[Layer, ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -50,7 +50,7 @@ class LargeFile:
     extents: Piece
 
 
-FileEntry: TypeAlias = SmallFile | LargeFile
+type FileEntry = SmallFile | LargeFile
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

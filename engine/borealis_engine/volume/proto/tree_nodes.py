@@ -53,7 +53,7 @@ class TreeNode:
 
     def __iter__(self) -> Iterator[bytes]:
         bounds = struct.unpack_from(f"<{self._count + 1}I", self._text, _HEAD.size)
-        return map(self._text[self._start :].__getitem__, map(slice, bounds, bounds[1:]))
+        return map(self._text[self._start :].__getitem__, map(slice, bounds, bounds[1:], strict=False))
 
     def search(self, name: bytes) -> Iterator[int]:
         """Yield the index of each item that contains `name`, a blob's binary digest."""

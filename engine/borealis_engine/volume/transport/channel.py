@@ -27,13 +27,13 @@ USER_TIMEOUT_MS = 5000  # unacknowledged bytes for so long end a connection
 class Receiver(Protocol):
     """The callbacks through which a channel reports to its owner."""
 
-    def opened(self, channel: "Channel", role: str) -> None:
+    def opened(self, channel: Channel, role: str) -> None:
         """Called when the TLS handshake is complete and the peer's role has been accepted."""
 
-    def received(self, channel: "Channel", envelope: Envelope) -> None:
+    def received(self, channel: Channel, envelope: Envelope) -> None:
         """Called for each message that arrives."""
 
-    def closed(self, channel: "Channel", reason: str) -> None:
+    def closed(self, channel: Channel, reason: str) -> None:
         """Called once when the connection closes, and only after `opened`."""
 
 

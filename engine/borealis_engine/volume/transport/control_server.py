@@ -11,7 +11,7 @@ import json
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Protocol
 
 from aiohttp import web
 from aiohttp.typedefs import Middleware
@@ -63,10 +63,10 @@ class Reply:
     body: Mapping[str, object] = field(default_factory=dict)
 
 
-Command: TypeAlias = Callable[[bytes], Awaitable[Reply]]
+type Command = Callable[[bytes], Awaitable[Reply]]
 # Takes the query and the client's token. Raises PermissionError, or ValueError for a malformed query
-ProbeQuery: TypeAlias = Callable[[Mapping[str, str], str], Awaitable[Status]]
-RequestHandler: TypeAlias = Callable[[web.Request], Awaitable[web.StreamResponse]]
+type ProbeQuery = Callable[[Mapping[str, str], str], Awaitable[Status]]
+type RequestHandler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

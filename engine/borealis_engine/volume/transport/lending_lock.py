@@ -67,7 +67,7 @@ class LendingLock:
         self._lock.release()
 
     def locked(self) -> bool:
-        """Return whether a thread has the lock. threading.Condition asks for it from Python 3.14."""
+        """Return whether a thread has the lock. threading.Condition asks for it."""
         return self._lock.locked()
 
     def __enter__(self) -> bool:

@@ -13,12 +13,11 @@ import time
 from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from borealis_engine.service.backoff import Backoff
 
 log = logging.getLogger(__name__)
-T = TypeVar("T")
 STEP_S: Final = 600.0  # seconds after which a step of background work counts as hanging
 LONGEST: Final = 300  # characters of a fault
 
@@ -46,7 +45,7 @@ def report_end(name: str, error: BaseException) -> None:
     _ended[name] = f"has ended with {describe_error(error)}"
 
 
-def start_task(work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
+def start_task[T](work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
     """Start a background task. It is reported as a fault unless it returns or is cancelled on purpose."""
     _ended.pop(name, None)
     task = asyncio.create_task(work, name=name)

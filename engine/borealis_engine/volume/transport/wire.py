@@ -119,7 +119,7 @@ class Wire:
         self.library.wire_finish(self.pointer)
 
 
-def identity(name: str) -> "ctypes.Array[ctypes.c_uint8]":
+def identity(name: str) -> ctypes.Array[ctypes.c_uint8]:
     """Return a member or process ID as the zero-padded byte array that frames and native structs use."""
     return layout.Identity.from_buffer_copy(name.encode("ascii").ljust(IDENTITY_SIZE, b"\0"))
 

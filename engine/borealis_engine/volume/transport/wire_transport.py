@@ -56,7 +56,7 @@ class Talker(Protocol):
         """Called when the send buffer has drained to its low-water mark."""
 
 
-async def connect(contexts: Contexts, talker: Talker, host: str, port: int) -> "WireTransport":
+async def connect(contexts: Contexts, talker: Talker, host: str, port: int) -> WireTransport:
     """Connect and perform the TLS handshake, or raise OSError or Disconnected. The caller applies a timeout."""
     loop = asyncio.get_running_loop()
     family, kind, protocol, _, address = (await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM))[0]
@@ -85,7 +85,7 @@ async def _shake_hands(loop: asyncio.AbstractEventLoop, sock: socket.socket, wir
             loop.remove_reader(sock)
 
 
-def _set(future: "asyncio.Future[None]") -> None:
+def _set(future: asyncio.Future[None]) -> None:
     if not future.done():
         future.set_result(None)
 

@@ -68,7 +68,7 @@ class ProxyPod:
         )
 
     @asynccontextmanager
-    async def running(self) -> AsyncIterator["ProxyPod"]:
+    async def running(self) -> AsyncIterator[ProxyPod]:
         shutil.copytree(self.nodes.certificates[SERVER], self.shown, dirs_exist_ok=True)
         (self.folder / proxy.SETTINGS_FILE).write_text(self.settings.to_json())
         name = self.folder.name

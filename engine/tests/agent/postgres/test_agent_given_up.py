@@ -124,7 +124,7 @@ async def test_many_waits_given_up_at_once_end_no_healthy_leadership(writer: Age
     assert (status.role, status.epoch) == (Role.WRITER, epoch)
 
 
-async def waits_for_the_volume(connection: "psycopg.AsyncConnection[tuple[object, ...]]", pid: int) -> None:
+async def waits_for_the_volume(connection: psycopg.AsyncConnection[tuple[object, ...]], pid: int) -> None:
     query = "select wait_event from pg_stat_activity where pid = %s"
     async with asyncio.timeout(DEADLINE_S):
         while await (await connection.execute(query, (pid,))).fetchone() != ("SyncRep",):  # noqa: ASYNC110

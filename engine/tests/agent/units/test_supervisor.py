@@ -33,7 +33,7 @@ SPEC = DatabaseSpec(master_username="a", master_password="b", database_name="", 
 class ScriptedInstance(Instance):
     """An instance whose incarnations the test scripts. `roles` are the reported ones."""
 
-    def __init__(self, folder: Path, live: Callable[["ScriptedInstance", int], Awaitable[None]]) -> None:
+    def __init__(self, folder: Path, live: Callable[[ScriptedInstance, int], Awaitable[None]]) -> None:
         self.roles: list[Role] = []
         self.count = 0
         self._plan = live

@@ -27,7 +27,7 @@ PART = 8 << 20
 class Request(BaseHTTPRequestHandler):
     """A request to the stand-in for S3, which a test answers."""
 
-    server: "StandIn"
+    server: StandIn
 
     def respond(self) -> None:
         self.rfile.read(int(self.headers.get("content-length", 0)))

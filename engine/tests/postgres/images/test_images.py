@@ -8,7 +8,6 @@ import re
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
-from typing import TypeAlias
 
 import psycopg
 import pytest
@@ -32,7 +31,7 @@ from borealis_engine.volume.client.errors import BlobUnavailable
 from borealis_engine.volume.proto.manifest import ImagePoint, Piece, parse_manifest
 
 pytestmark = [pytest.mark.postgres, pytest.mark.long]
-Attach: TypeAlias = Callable[..., Replica]
+type Attach = Callable[..., Replica]
 MIB = 1 << 20
 
 LIVES = {  # what the writer does between two images

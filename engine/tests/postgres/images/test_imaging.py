@@ -9,7 +9,6 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
-from typing import TypeAlias
 from unittest.mock import AsyncMock, Mock
 
 import pytest
@@ -46,7 +45,7 @@ from borealis_engine.volume.proto.pages import PAGE
 pytestmark = pytest.mark.long
 
 DEADLINE_S = 60.0
-Attach: TypeAlias = Callable[..., Replica]
+type Attach = Callable[..., Replica]
 SIX = tuple(Member(id=MemberId(f"m{n}"), name=f"n{n}", zone="abc"[n % 3]) for n in range(6))
 CONFIG = VolumeConfig(
     cluster_uid="u", generation=Generation(1), revision=1, sealed=True, members=SIX, replay_target=0.001

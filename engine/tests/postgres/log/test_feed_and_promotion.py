@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterable
 from contextlib import aclosing
 from dataclasses import replace
 from pathlib import Path
-from typing import TypeAlias
 
 import pytest
 from borealis_engine.contract.volume import Epoch, Lsn
@@ -26,7 +25,7 @@ from borealis_engine.testing.waiting import eventually
 from borealis_engine.volume.core.messages import EpochStart
 
 pytestmark = pytest.mark.postgres
-Attach: TypeAlias = Callable[[int], Replica]
+type Attach = Callable[[int], Replica]
 
 
 class Leadership:

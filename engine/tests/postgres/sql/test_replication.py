@@ -44,7 +44,7 @@ async def look(sql_address: SqlAddress) -> None:
         await Slots(sql_address, lambda: CONFIGURATION).drop_excess(connection)
 
 
-async def ended(connection: "psycopg.AsyncConnection[tuple[object, ...]]") -> None:
+async def ended(connection: psycopg.AsyncConnection[tuple[object, ...]]) -> None:
     """Wait until the server has ended the connection. Raise TimeoutError if it does not."""
     try:
         async with asyncio.timeout(DEADLINE_S):

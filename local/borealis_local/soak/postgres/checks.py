@@ -59,7 +59,7 @@ def find_faults(sockets: str, database: str) -> list[str]:
     return found
 
 
-def connect(sockets: str, database: str) -> "psycopg.Connection[tuple[object, ...]]":
+def connect(sockets: str, database: str) -> psycopg.Connection[tuple[object, ...]]:
     """Connect to an instance as the superuser, with search_path set to `public` so that the test tables are found."""
     path = "-c search_path=public"
     return psycopg.connect(
@@ -67,7 +67,7 @@ def connect(sockets: str, database: str) -> "psycopg.Connection[tuple[object, ..
     )
 
 
-def _ask(connection: "psycopg.Connection[tuple[object, ...]]", query: LiteralString) -> list[str]:
+def _ask(connection: psycopg.Connection[tuple[object, ...]], query: LiteralString) -> list[str]:
     """Return the first column of a query, or the error that PostgreSQL reports."""
     try:
         return [str(row[0]) for row in connection.execute(query).fetchall()]

@@ -3,7 +3,7 @@
 import shlex
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from borealis_manage.console.visit import Visit
 from borealis_manage.errors import InvalidArgument
@@ -11,8 +11,8 @@ from borealis_manage.kube.client import Object
 from borealis_manage.operations.waiting import Verdict
 from borealis_manage.phrases import Argument
 
-Values: TypeAlias = Mapping[str, str]
-Ticket: TypeAlias = Mapping[str, str]  # identifies a submitted request in the URL of its progress page
+type Values = Mapping[str, str]
+type Ticket = Mapping[str, str]  # identifies a submitted request in the URL of its progress page
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

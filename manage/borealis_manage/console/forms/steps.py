@@ -89,7 +89,7 @@ def show_progress(visit: Visit) -> Page:
             state = "done"
             message = action.conclude(visit, ticket)
             report = action.report(visit, ticket)
-    except (NotFound, RequestFailed, Unreachable):
+    except NotFound, RequestFailed, Unreachable:
         raise
     except CommandError as error:
         state = "failed"

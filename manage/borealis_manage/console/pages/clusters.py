@@ -62,7 +62,7 @@ def _summarize(cluster: Object, now: datetime) -> Row:
     overview = None
     try:
         overview = assemble(Observation(now=now, cluster=cluster))
-    except (AttributeError, KeyError, TypeError, ValueError):  # one malformed status must not break the whole list
+    except AttributeError, KeyError, TypeError, ValueError:  # one malformed status must not break the whole list
         return Row(name=own["name"], namespace=own["namespace"], health=Health.WARNING, overview=None)
     return Row(name=own["name"], namespace=own["namespace"], health=overview.health, overview=overview)
 

@@ -74,7 +74,7 @@ def show_search(visit: Visit) -> ShownSearch:
         return ShownSearch(step=word(verdict.message))
     try:
         answer = read_result(visit.client, pod)
-    except (RequestFailed, Unreachable):
+    except RequestFailed, Unreachable:
         raise
     except CommandError as error:
         return ShownSearch(failure=word(error))

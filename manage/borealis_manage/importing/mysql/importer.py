@@ -4,7 +4,7 @@ import math
 import time
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Final, TypeVar
+from typing import Final
 
 from borealis_manage.errors import InvalidState, OperationFailed
 from borealis_manage.importing.importer import (
@@ -31,7 +31,6 @@ from borealis_manage.importing.mysql.record import ImportRecord
 from borealis_manage.importing.mysql.servers import MysqlServer
 from borealis_manage.progress import Progress
 
-T = TypeVar("T")
 FOLLOW_S: Final = 2.0  # between two rounds of --follow; a cut-over takes the lock meanwhile
 
 
@@ -101,7 +100,7 @@ class ServerImporter(RecordedImporter):
 
         return self._persist(follow, wait=True)
 
-    def _persist(self, step: Callable[[ImportContext], T], *, wait: bool = False) -> T:
+    def _persist[T](self, step: Callable[[ImportContext], T], *, wait: bool = False) -> T:
         def attempt() -> T:
             with open_context(self._job, wait=wait) as context:
                 return step(context)

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from hashlib import sha1
-from typing import Final, TypeVar
+from typing import Final
 from uuid import UUID
 
 from borealis_manage.errors import InvalidState, NotFound
@@ -23,7 +23,6 @@ from borealis_manage.importing.mysql.record import ImportRecord, MysqlPlan
 from borealis_manage.importing.mysql.servers import ImportSession, MysqlServer, quote_text
 from borealis_manage.progress import Progress
 
-T = TypeVar("T")
 LOCK_S: Final = 10
 RETRY_S: Final = 0.5
 WHOLE_SERVER: Final = "/"  # the scope of an import of all databases
@@ -118,7 +117,7 @@ def identify(source: ImportSession) -> str:
     return f"server {uuid} with id {number}" if is_derived else f"server {uuid}"
 
 
-def retry_while_unreachable(step: Callable[[], T], show: Progress) -> T:
+def retry_while_unreachable[T](step: Callable[[], T], show: Progress) -> T:
     """Run `step` and return its result. Retry for a limited time while the source or the target is unreachable."""
     since = None
     while True:

@@ -36,7 +36,7 @@ class BinlogPosition:
     applied: int = field(default=0, compare=False)  # the end of the last applied event, if it is inside the transaction
 
     @classmethod
-    def at(cls, file: str, start: int, applied: int = 0) -> "BinlogPosition":
+    def at(cls, file: str, start: int, applied: int = 0) -> BinlogPosition:
         """Return the position at offset `start` in the binlog file named `file`.
 
         If the transaction at `start` is partly applied, `applied` is the offset at which its last applied event ends.

@@ -117,7 +117,7 @@ class ImportSession:
         """Return the first column of all rows."""
         return [row[0] for row in self.ask(query)]
 
-    def stream(self, query: str) -> Generator[tuple[bytes | None, ...], None, None]:
+    def stream(self, query: str) -> Generator[tuple[bytes | None, ...]]:
         """Yield rows as they arrive. If the caller stops early, the session is closed."""
         with self._mapping_errors():
             cursor = self._connection.cursor(SSCursor)

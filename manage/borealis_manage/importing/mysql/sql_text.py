@@ -11,7 +11,6 @@ from borealis_manage.importing.mysql.servers import decode, encode
 from borealis_manage.mysql_script import DOUBLE_BYTES, Syntax
 
 FLAGS: Final = re.IGNORECASE | re.DOTALL
-# Atomic groups, because Python before 3.11.5 gets possessive repeats of groups wrong
 STRING: Final = r"'(?>(?:[^'\\]++|\\.|'')*)'"
 QUOTED: Final = rf"""{STRING}|"(?>(?:[^"\\]++|\\.|"")*)"|`(?>(?:[^`]++|``)*)`"""
 NAME: Final = rf"(?:{QUOTED}|[\w$\x80-\U0010ffff]++)"

@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_engine.contract.mysql_names import quote_name
 
@@ -17,7 +17,7 @@ from borealis_manage.importing.mysql.json_values import build_json
 from borealis_manage.importing.mysql.record import MysqlPlan
 from borealis_manage.importing.mysql.servers import ImportSession, encode, quote_text
 
-Row: TypeAlias = Sequence[bytes | None]
+type Row = Sequence[bytes | None]
 _BY_NUMBER: Final = frozenset({"enum", "set", "bit"})
 _NUMBERS: Final = _BY_NUMBER | {"tinyint", "smallint", "mediumint", "int", "bigint", "decimal", "year"}
 _FLOATS: Final = frozenset({"float", "double"})

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import IO, Final, TypeAlias
+from typing import IO, Final
 
 from borealis_engine.contract.names import ENV_PG_BIN
 
@@ -20,7 +20,7 @@ from borealis_manage.importing.postgres.entries import ArchiveEntry, parse_entri
 from borealis_manage.importing.postgres.servers import SETTINGS, Database, render
 from borealis_manage.programs import list_folders
 
-Part: TypeAlias = str | Sequence[ArchiveEntry]  # of a script: text for psql, or entries of the archive
+type Part = str | Sequence[ArchiveEntry]  # of a script: text for psql, or entries of the archive
 _DUMP: Final = ("--format=custom", "--compress=1", "--encoding=UTF8", "--no-password", "--lock-wait-timeout=60s")
 _NOT_IMPORTED: Final = ("--no-publications", "--no-subscriptions", "--no-security-labels", f"--exclude-schema={SCHEMA}")
 # Terse, because the context of an error quotes rows and statements

@@ -8,13 +8,13 @@ those in privileges. It rejects any difference that appears later.
 import hashlib
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_manage.importing.importer import SCHEMA
 from borealis_manage.importing.postgres.servers import Session
 from borealis_manage.importing.postgres.survey import FUNCTIONS, RELATIONS
 
-Address: TypeAlias = tuple[int, int]  # the OIDs of a catalog and of its row, as pg_dump has them
+type Address = tuple[int, int]  # the OIDs of a catalog and of its row, as pg_dump has them
 PRIVILEGE_PREFIXES: Final = (
     "GRANT ",
     "REVOKE ",

@@ -97,7 +97,7 @@ def _try_rows(source: Session, target: Session, table: str, deadline: float) -> 
                         copy.write(row)
                 if time.monotonic() >= deadline:
                     raise TimeoutError  # which cancels the source's copy
-    except (TimeoutError, psycopg.errors.ForeignKeyViolation):  # workers check no foreign keys
+    except TimeoutError, psycopg.errors.ForeignKeyViolation:  # workers check no foreign keys
         return ""
     except psycopg.Error as error:
         if source.broken or target.broken:

@@ -4,7 +4,7 @@ import os
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import psycopg
 from psycopg import sql
@@ -14,7 +14,7 @@ from borealis_manage.errors import InvalidArgument, OperationFailed
 from borealis_manage.importing.importer import APPLICATION, ServerUnreachable, explain_no_connection
 from borealis_manage.phrases import Argument
 
-Session: TypeAlias = psycopg.Connection[tuple[Any, ...]]
+type Session = psycopg.Connection[tuple[Any, ...]]
 _DEFAULTS: Final = {"application_name": APPLICATION, "connect_timeout": "10", "keepalives_idle": "20"}
 # These replace the settings of role and database. Both servers must also print equal values alike.
 SETTINGS: Final = """

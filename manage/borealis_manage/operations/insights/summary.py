@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from itertools import groupby
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from borealis_engine.contract.insights import RANKINGS, STEP_S, STEPS, Figure, HistoryChunk
 from borealis_engine.contract.load import Load, rank
@@ -18,7 +18,7 @@ from borealis_engine.contract.load import Load, rank
 from borealis_manage.operations.insights.figures import FIGURES
 from borealis_manage.operations.times import render_time
 
-Columns: TypeAlias = Sequence[float | None]
+type Columns = Sequence[float | None]
 ROLES: Final = {"writer": 1, "reader": 0}  # their values of Figure.WRITER
 
 
@@ -33,7 +33,7 @@ class ChartPeriod(NamedTuple):
     step_s: int
 
     @classmethod
-    def divide(cls, since: float, until: float, columns: int) -> "ChartPeriod":
+    def divide(cls, since: float, until: float, columns: int) -> ChartPeriod:
         """Divide a period into at most `columns` full columns, plus possibly a partial one."""
         return cls(since, until, STEP_S * max(1, math.ceil(round(until - since) / columns / STEP_S)))
 

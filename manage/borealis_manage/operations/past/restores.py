@@ -126,7 +126,7 @@ def restore_progress(client: ApiClient, pod: Object) -> Verdict:
         cloning = _judge_servers(client, pod["metadata"]["namespace"], order)
     except (RequestFailed, Unreachable) as error:  # the job needs no API server
         return Pending(error.problem)
-    except (InvalidState, Refused, Superseded):
+    except InvalidState, Refused, Superseded:
         running.delete_job(client, pod)
         raise
     return verdict if cloning is DONE else cloning

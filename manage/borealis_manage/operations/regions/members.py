@@ -122,7 +122,7 @@ class Member:
         """Return a `Pending` result with the message `why`, prefixed with this region's name."""
         return Pending((f"{self.region}: ", *why), noticed=clusters.is_observed(self.cluster))
 
-    def reread(self, wait: Wait) -> "Member":
+    def reread(self, wait: Wait) -> Member:
         """Read the DBCluster again. Raise CommandError if it is stopped, or was deleted since the last read."""
         path = clusters.cluster_path(self.client.namespace, self.name)
         cluster = wait.read(self.client, path, deleting=clusters.is_deleted(self.cluster))

@@ -79,7 +79,7 @@ def read_gateway(member: Member) -> GatewayStatus | None:
     pod = {"metadata": {"namespace": member.client.namespace, "name": name}}
     try:
         return GatewayStatus.from_json("".join(pods.read_probe(member.client, pod, "/global")))
-    except (CommandError, ValueError, TypeError):  # the last two: an answer of another release
+    except CommandError, ValueError, TypeError:  # the last two: an answer of another release
         return None
 
 

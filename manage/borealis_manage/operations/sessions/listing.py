@@ -2,7 +2,7 @@
 
 import threading
 from concurrent.futures import Future, wait
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_engine.contract.dbcluster.phases import Phase
 from borealis_engine.contract.dbcluster.status import read_status
@@ -15,7 +15,7 @@ from borealis_manage.operations.sessions.values import ClientSession, ClusterSes
 from borealis_manage.phrases import render_phrase, see
 
 TIMEOUT_S: Final = 4.0  # for all instances but the first, so that a dead reader does not delay the writer's sessions
-InstanceSessions: TypeAlias = tuple[list[ClientSession], list[PreparedTransaction]]
+type InstanceSessions = tuple[list[ClientSession], list[PreparedTransaction]]
 
 
 def read_sessions(client: ApiClient, name: str, instance: str = "") -> ClusterSessions:

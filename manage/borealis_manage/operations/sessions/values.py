@@ -3,13 +3,13 @@
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 ACTIVE: Final = "active"
 IDLE: Final = "idle"
 IDLE_IN_TRANSACTION: Final = "idle in transaction"
 LONGEST_STATEMENT: Final = 1024  # characters
-Key: TypeAlias = tuple[str, int | str]  # an instance, and the ID of a session or of a prepared transaction
+type Key = tuple[str, int | str]  # an instance, and the ID of a session or of a prepared transaction
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -83,7 +83,7 @@ class PreparedTransaction:
         return {"gid": self.gid, "user": self.user, "database": self.database, "ageSeconds": self.age_s}
 
 
-Holder: TypeAlias = ClientSession | PreparedTransaction
+type Holder = ClientSession | PreparedTransaction
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

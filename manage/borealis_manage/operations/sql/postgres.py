@@ -32,7 +32,7 @@ KINDS: Final = {  # by the OID of a type
 class PostgresSession:
     """A `SqlSession` using psycopg."""
 
-    def __init__(self, connection: "psycopg.Connection[Any]") -> None:
+    def __init__(self, connection: psycopg.Connection[Any]) -> None:
         self._connection = connection
 
     @property

@@ -36,7 +36,7 @@ class Answer:
             raise InvalidArgument(
                 "the statement has run, but two of its columns have one name", remedy="rename one with AS"
             )
-        return [dict(zip(self.columns, map(_to_json, row, self.kinds), strict=True)) for row in self.rows]
+        return [dict(zip(self.columns, map(_to_json, row, self.kinds, strict=True), strict=True)) for row in self.rows]
 
 
 def _to_json(text: str | None, kind: ValueKind) -> Any:

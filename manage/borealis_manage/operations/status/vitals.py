@@ -4,7 +4,7 @@ import json
 import math
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
-from typing import Final, TypeAlias
+from typing import Final
 
 import urllib3
 from borealis_engine.contract.insights import Figure
@@ -12,7 +12,7 @@ from borealis_engine.contract.insights import Figure
 from borealis_manage.errors import Unreachable
 from borealis_manage.kube.client import TIMEOUT_S, Object
 
-Points: TypeAlias = Mapping[float, float]  # values by the seconds since 1970
+type Points = Mapping[float, float]  # values by the seconds since 1970
 COUNT, SUM = (f"borealis_instance_commit_seconds_{part}" for part in ("count", "sum"))
 LAG = "borealis_instance_lag_seconds"
 CONNECTIONS = "borealis_instance_connections"

@@ -74,9 +74,7 @@ def copy_rows(
     return rows
 
 
-def _select(
-    past: ImportSession, path: TablePath, columns: list[DescribedColumn], condition: str
-) -> Generator[bytes, None, None]:
+def _select(past: ImportSession, path: TablePath, columns: list[DescribedColumn], condition: str) -> Generator[bytes]:
     table = TargetTable(name=quote_name(path[1]), columns=columns)
     query = f"select {', '.join(each.selected for each in table.stored)} from {quote_name(*path)}"
     past.run("set character_set_results = binary")
@@ -85,7 +83,7 @@ def _select(
     past.run("set names utf8mb4")
 
 
-def _dump(clone: MysqlServer, path: TablePath) -> Generator[bytes, None, None]:
+def _dump(clone: MysqlServer, path: TablePath) -> Generator[bytes]:
     uri = clone.uri
     # It cannot verify a name at another address. The clone has a CA of its own
     tls = ["--ssl-mode=VERIFY_CA", f"--ssl-ca={uri.ssl_ca}"] if uri.ssl_ca else []

@@ -85,7 +85,7 @@ def _create_briefly(loader: ObjectLoader, entries: Sequence[DumpedObject]) -> No
                 for entry in entries:
                     if loader.failed.isdisjoint((entry.number, *entry.needs)) or entry.catalog:
                         loader.create(entry)
-        except (psycopg.errors.LockNotAvailable, psycopg.errors.DeadlockDetected):
+        except psycopg.errors.LockNotAvailable, psycopg.errors.DeadlockDetected:
             return False
         return True
 

@@ -37,7 +37,7 @@ class ColumnPlan:
     conflicts: dict[str, str]  # by the name of a column, or the title of a constraint
 
     @classmethod
-    def derive(cls, live: TableState, losses: Sequence[TableLoss]) -> "ColumnPlan":
+    def derive(cls, live: TableState, losses: Sequence[TableLoss]) -> ColumnPlan:
         """Return the plan. Raise NotExact if the table no longer has the columns that the losses have left."""
         charset = live.lines.charset
         order = [each.name for each in live.table.columns]
@@ -85,7 +85,7 @@ class ColumnPlan:
             name = f"{kind} {table}.{unquote_name(f'`{rest}')}"
             yield PlannedObject(name=name, action=ObjectAction.RECREATE, conflict=self.conflicts.get(title, ""))
 
-    def copy(self) -> "ColumnPlan":
+    def copy(self) -> ColumnPlan:
         """Return the same plan, to which further conflicts can be added."""
         return replace(self, conflicts=dict(self.conflicts))
 

@@ -32,7 +32,7 @@ class DroppedTable:
     has_holder: bool = False  # the chosen transactions have created another table under its name
 
     @classmethod
-    def read(cls, past: ImportSession, table: MysqlTable, number: int) -> "DroppedTable":
+    def read(cls, past: ImportSession, table: MysqlTable, number: int) -> DroppedTable:
         """Return a table of the private server."""
         lines = TableLines.parse(read_exact_definition(past, table.path))
         has_keys = any(map(is_foreign_key, lines.constraints))

@@ -78,7 +78,7 @@ class TableKeys(NamedTuple):
     unique_keys: dict[str, list[str]]
 
     @classmethod
-    def read(cls, past: ImportSession, path: TableName) -> "TableKeys":
+    def read(cls, past: ImportSession, path: TableName) -> TableKeys:
         """Return those of a table of the private server."""
         state = TableState.read(past, path)
         keys = list_foreign_keys(past, path[0]) if any(map(is_foreign_key, state.lines.constraints)) else []

@@ -79,7 +79,7 @@ class EventDecoder(Mapping[str, TargetTable]):
             found = [each for each in self._parser.parse(event) if isinstance(each, RowChanges)]
         except NotExact:
             raise
-        except (CommandError, ArithmeticError, LookupError, ValueError):
+        except CommandError, ArithmeticError, LookupError, ValueError:
             raise NotExact(f"the binlog has rows of {self._last} with other columns, or with unknown types") from None
         for changes in found:
             table = self._tables[changes.table.name]

@@ -50,7 +50,7 @@ class TableState(NamedTuple):
     lines: TableLines
 
     @classmethod
-    def read(cls, session: ImportSession, path: TableName) -> "TableState":
+    def read(cls, session: ImportSession, path: TableName) -> TableState:
         """Return the definition of a table that exists."""
         return cls(MysqlTable.read(session, path), TableLines.parse(read_exact_definition(session, path)))
 

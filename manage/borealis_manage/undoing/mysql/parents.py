@@ -35,7 +35,7 @@ class ParentKey(NamedTuple):
     columns: tuple[str, ...]
 
     @classmethod
-    def find(cls, key: ForeignKey) -> "ParentKey":
+    def find(cls, key: ForeignKey) -> ParentKey:
         """Return the parent's side of a foreign key."""
         return cls((key.parent[0], key.parent[1]), tuple(referred for _, referred in key.columns))
 

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from decimal import Decimal
 from functools import cached_property
-from typing import Final, TypeAlias, cast
+from typing import Final, cast
 
 from borealis_engine.contract.mysql_names import quote_name
 
@@ -20,7 +20,7 @@ from borealis_manage.importing.mysql.tables import Row, TargetTable
 from borealis_manage.restoring.mysql import catalog
 from borealis_manage.restoring.mysql.catalog import DescribedColumn
 
-TableName: TypeAlias = tuple[str, str]  # database and table
+type TableName = tuple[str, str]  # database and table
 _FORMAT: Final = 2  # the last one in which equal values have equal bytes
 _NORMAL_FORMS: Final[Mapping[str, Callable[[bytes], bytes]]] = {  # by data_type
     **dict.fromkeys(("tinyint", "smallint", "mediumint", "int", "bigint", "year"), lambda text: b"%d" % int(text)),
@@ -64,7 +64,7 @@ class MysqlTable:
     stand_in: str = ""  # the quoted name of the table that takes the rows of a dropped one
 
     @classmethod
-    def read(cls, session: ImportSession, path: tuple[str, str]) -> "MysqlTable":
+    def read(cls, session: ImportSession, path: tuple[str, str]) -> MysqlTable:
         """Return a table. It has no columns if it does not exist."""
         columns = catalog.read_columns(session, path)
         names = [each.name for each in columns]
@@ -130,7 +130,7 @@ class MysqlTable:
 
     def encode_key(self, values: Row) -> bytes:
         """Return the address and version of the row with these values of its key."""
-        return encode_values((*self.path, *map(_normalize, self.key_columns, values)))
+        return encode_values((*self.path, *map(_normalize, self.key_columns, values, strict=True)))
 
     def render_match(self, alias: str, keys: Iterable[bytes]) -> bytes:
         """Return the condition for the rows with these keys."""

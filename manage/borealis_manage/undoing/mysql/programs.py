@@ -44,7 +44,7 @@ class ProgramName(NamedTuple):
     name: str  # in lower case for a routine and an event
 
     @classmethod
-    def spell(cls, kind: str, database: str, name: str) -> "ProgramName":
+    def spell(cls, kind: str, database: str, name: str) -> ProgramName:
         """Return the name in the form in which MySQL compares it."""
         return cls(kind, database, name if kind in ("VIEW", "TRIGGER") else name.lower())
 
@@ -61,7 +61,7 @@ class DroppedProgram:
     holder: Definition | None = None  # which the chosen transactions have created under its name
 
     @classmethod
-    def read(cls, past: ImportSession, name: ProgramName) -> "DroppedProgram | None":
+    def read(cls, past: ImportSession, name: ProgramName) -> DroppedProgram | None:
         """Return an object of the private server, or None if it does not exist."""
         if (definition := read_program(past, name)) is None:
             return None

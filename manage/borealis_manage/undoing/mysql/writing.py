@@ -32,7 +32,7 @@ class MysqlWrites:
     @classmethod
     def plan(
         cls, space: MysqlWorkspace, staged: MysqlStaging, search: ConflictSearch, located: TemporaryTable
-    ) -> "MysqlWrites":
+    ) -> MysqlWrites:
         """Decide what happens to each row."""
         old, new = staged.rows
         both = f"{located.name} c join {old} o using ({CHANGE}) join {new} n using ({CHANGE})"

@@ -27,7 +27,7 @@ class PostgresWrites:
     @classmethod
     def plan(
         cls, space: PostgresWorkspace, staged: PostgresStaging, search: ConflictSearch, located: TemporaryTable
-    ) -> "PostgresWrites":
+    ) -> PostgresWrites:
         """Decide which rows can be updated: those that keep their partition and their identity, and block no key."""
         table = staged.table
         same = "".join(f" and o.{name} = n.{name}" for name in table.always_generated if name in table.names)

@@ -188,7 +188,7 @@ def read_placement(pod: Raw) -> Placement | None:
     note = section(pod, "metadata", "annotations").get(ANNOTATION_PLACEMENT, "{}")
     try:
         return parse_placement({"pod": json.loads(note)}, "pod")
-    except (ValueError, ConfigInvalid):
+    except ValueError, ConfigInvalid:
         return None
 
 

@@ -65,7 +65,7 @@ def read_proxy_settings(secret: Raw) -> ProxySettings | None:
     try:
         settings = ProxySettings.from_json(read_secret(secret, SETTINGS_FILE))
         return settings if re.fullmatch(r"[\w-]+", settings.password) else None
-    except (AttributeError, KeyError, TypeError, ValueError):
+    except AttributeError, KeyError, TypeError, ValueError:
         return None
 
 

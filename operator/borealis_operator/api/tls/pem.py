@@ -54,7 +54,7 @@ def read_certificates(pem: str) -> tuple[Certificate, ...]:
     """Return the certificates of a PEM text in their order; none if one of them is malformed."""
     try:
         return tuple(map(describe_certificate, x509.load_pem_x509_certificates(pem.encode())))
-    except (ValueError, x509.InvalidVersion):
+    except ValueError, x509.InvalidVersion:
         return ()
 
 
@@ -87,7 +87,7 @@ def read_pair(certificates: str, key: str) -> Pair | None:
     try:
         public = serialization.load_pem_private_key(key.encode(), None).public_key()
         return Pair(certificate=found[0], key=key) if found and found[0].parsed.public_key() == public else None
-    except (TypeError, ValueError, UnsupportedAlgorithm):  # TypeError: the key is encrypted
+    except TypeError, ValueError, UnsupportedAlgorithm:  # TypeError: the key is encrypted
         return None
 
 
@@ -96,6 +96,6 @@ def is_signed_by(certificate: Certificate, issuer: Certificate) -> bool:
     """Return whether `issuer` has signed the certificate. A root has signed itself."""
     try:
         certificate.parsed.verify_directly_issued_by(issuer.parsed)
-    except (InvalidSignature, TypeError, ValueError, UnsupportedAlgorithm):
+    except InvalidSignature, TypeError, ValueError, UnsupportedAlgorithm:
         return False
     return True

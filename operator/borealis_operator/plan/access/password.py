@@ -38,7 +38,7 @@ def read_password(secret: Manifest) -> str | Flaw:
         return Flaw(reason="KeyMissing", problem=f"has no key {KEY!r}", remedy=f"put the password under {KEY!r}")
     try:
         password = base64.b64decode(value, validate=True).decode()
-    except (binascii.Error, UnicodeDecodeError, TypeError, ValueError):
+    except binascii.Error, UnicodeDecodeError, TypeError, ValueError:
         return Flaw(reason="PasswordNotText", problem="holds a password that is not UTF-8 text", remedy="use text")
     return find_flaw(password) or password
 

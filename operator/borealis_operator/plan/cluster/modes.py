@@ -7,7 +7,7 @@ See docs/design/operator.md#modes.
 
 from dataclasses import dataclass
 from enum import Flag, auto
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_operator.plan.actions import Action
 from borealis_operator.plan.lifecycle.agenda import OperationRequest
@@ -84,7 +84,7 @@ class ShuttingDown(SteadyMode):
     operation: OperationRequest
 
 
-Steady: TypeAlias = Serving | ComparingDisks | Paused | ShuttingDown
+type Steady = Serving | ComparingDisks | Paused | ShuttingDown
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -96,7 +96,7 @@ class Transition:
 
     writes: tuple[Action, ...]
     # Used if the writes are rejected, so that they cannot block a failover
-    fallback: "Steady | Deferred | ChangingVersion"
+    fallback: Steady | Deferred | ChangingVersion
 
 
 class Adopting(Transition):
@@ -110,4 +110,4 @@ class ChangingVersion(Transition):
     """The mode of a reconcile pass that only records a new major version, or deletes pods of another version."""
 
 
-Mode: TypeAlias = Deferred | Adopting | ChangingVersion | Steady
+type Mode = Deferred | Adopting | ChangingVersion | Steady

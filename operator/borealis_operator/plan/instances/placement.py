@@ -64,7 +64,7 @@ class Ground:
     placed: list[str]  # zones of the instance pods that stay; grows with each new pod
 
     @classmethod
-    def survey(cls, facts: Facts, config: VolumeConfig, plan: PodReplacement, lost: Collection[str]) -> "Ground":
+    def survey(cls, facts: Facts, config: VolumeConfig, plan: PodReplacement, lost: Collection[str]) -> Ground:
         """Find the zones and Kubernetes nodes for new instance pods. `lost` names the pods that this pass deletes."""
         nodes, avoid = divide_hosts(facts, plan.avoid)
         return cls(

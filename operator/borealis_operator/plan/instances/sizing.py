@@ -7,7 +7,7 @@ class is corrected.
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_engine.contract.engines import EngineProfile
 
@@ -17,7 +17,7 @@ from borealis_operator.api.instance import Instance
 from borealis_operator.api.pods.memory import describe_shortage
 from borealis_operator.api.pods.resources import Resources
 
-Classes: TypeAlias = Mapping[str, Resources]
+type Classes = Mapping[str, Resources]
 CLUSTER_FIELD: Final = "spec.instance.dbInstanceClass"
 
 

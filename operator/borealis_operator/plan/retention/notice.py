@@ -98,7 +98,7 @@ def _find_in_force(facts: Facts) -> dict[str, Value]:
 def _is_valid(setting: Setting, recorded: Value | None) -> bool:
     try:
         return recorded is None or not setting.keeps_less(recorded, recorded)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return False
 
 

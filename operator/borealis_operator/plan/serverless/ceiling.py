@@ -42,7 +42,7 @@ def read_ceiling(pod: Raw) -> ResizeCeiling | None:
             name: str(amount) for name, amount in dict(recorded["requests"]).items() if parse_quantity(str(amount))
         }
         return ResizeCeiling(requests=requests, since=float(recorded["since"]))
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         return None
 
 

@@ -13,7 +13,7 @@ to the LSN.
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeAlias, assert_never
+from typing import Any, assert_never
 
 from borealis_engine.contract.encryption import SECRET_SCHEME
 from borealis_engine.contract.status import InstanceStatus, Role, StorageStatus
@@ -34,7 +34,7 @@ CREATING = "creating"
 AVAILABLE = "available"
 FAILED = "failed"
 RESTORABLE = "Restorable"
-SnapshotStatus: TypeAlias = dict[str, Any]
+type SnapshotStatus = dict[str, Any]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

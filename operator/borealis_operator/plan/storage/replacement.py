@@ -10,7 +10,6 @@ discarded while another member lacks pages, because it may hold their last copy.
 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from borealis_engine.contract.volume import MEMBERS, MemberId, majority
 
@@ -54,7 +53,7 @@ class Stay:
     reason: str = ""
 
 
-MembershipDecision: TypeAlias = Begin | Grow | Complete | GiveUp | Stay
+type MembershipDecision = Begin | Grow | Complete | GiveUp | Stay
 
 
 def is_due(health: MemberHealth, delay: float) -> bool:

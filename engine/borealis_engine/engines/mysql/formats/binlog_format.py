@@ -49,7 +49,7 @@ class BinlogFormat:
         """The size of a log page in bytes. Each page header locates the next record boundary."""
         return PAGE
 
-    def with_alignment(self, alignment: int) -> "BinlogFormat":
+    def with_alignment(self, alignment: int) -> BinlogFormat:
         """Return the format for a volume that discards old log in multiples of `alignment` bytes."""
         return BinlogFormat(alignment)
 

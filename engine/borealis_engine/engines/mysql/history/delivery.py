@@ -18,7 +18,7 @@ CHUNK: Final = 64 << 10
 
 
 @asynccontextmanager
-async def deliver_files(socket: Path, build: Callable[[int], AsyncGenerator[bytes, None]]) -> AsyncIterator[None]:
+async def deliver_files(socket: Path, build: Callable[[int], AsyncGenerator[bytes]]) -> AsyncIterator[None]:
     """Serve mysqld's requests for past binlog files on `socket` while the context is active.
 
     `build` takes the number of a binlog file, and yields the file's content.

@@ -142,7 +142,7 @@ class BinlogFiles:
         self._release_expired(first, held)
         return self._path(first).name if first > min(self._files) else None
 
-    async def build(self, number: int) -> AsyncGenerator[bytes, None]:
+    async def build(self, number: int) -> AsyncGenerator[bytes]:
         """Rebuild a binlog file from the volume and yield it in chunks. Raise CommandFailed if that is impossible."""
         if (file := self._files.get(number)) is None:
             raise CommandFailed(f"{self._path(number).name} was purged")

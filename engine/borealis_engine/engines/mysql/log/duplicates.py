@@ -14,7 +14,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.engines.mysql.formats.binlog import EVENT_HEAD
@@ -35,7 +35,7 @@ from borealis_engine.engines.mysql.sql.session import Sessions
 LARGE: Final = 32 << 10  # bytes of an event from which its equal rows are counted
 HUGE: Final = 4 << 20  # such an event is not buffered, and has one row
 MOST_PAIRS: Final = 500_000  # of equal rows in one event; they cost about as much as a scan of 50,000 rows
-_Values: TypeAlias = tuple[Hashable, ...]
+type _Values = tuple[Hashable, ...]
 
 
 class RowSearches:

@@ -54,7 +54,7 @@ class Reapplier:
                 return str(error)
             except MysqlRefusal as error:
                 return f"row by row, it fails with error {error.code}"
-            except (LogGone, TimeoutError):
+            except LogGone, TimeoutError:
                 return "it cannot be read from the volume now"
             await self._doubts.store(self.description)
         return ""
@@ -93,7 +93,7 @@ class Reapplier:
                     await attempt.run(self.description, _take(events, gtid.size - len(event)))
                     log.info("transaction %s was applied row by row after MySQL's replication applier failed", gtid)
 
-    async def _read_events(self, start: Lsn) -> AsyncGenerator[bytes, None]:
+    async def _read_events(self, start: Lsn) -> AsyncGenerator[bytes]:
         parser = RecordParser(start)
         splitter = EventSplitter()
         async with aclosing(self._records.fork().pieces(start)) as pieces:

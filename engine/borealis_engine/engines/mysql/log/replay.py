@@ -11,7 +11,7 @@ from borealis_engine.instance.sql_engine.values import ReplayProgress
 
 async def observe_replay(
     sessions: Sessions, feed: BinlogFeed, process: Mysqld, *, measure: bool
-) -> AsyncGenerator[ReplayProgress, None]:
+) -> AsyncGenerator[ReplayProgress]:
     """Yield the current replay progress on each iteration. With `measure`, include CPU time and page reads."""
     applier = feed.applier
     comparison = feed.comparison

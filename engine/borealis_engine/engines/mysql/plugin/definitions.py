@@ -6,11 +6,11 @@ mysqld has parsed a statement before it comes here, so this relies on its gramma
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise, takewhile
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_engine.engines.mysql.plugin.lexer import Token, TokenKind, split_code
 
-Code: TypeAlias = Sequence[Token]
+type Code = Sequence[Token]
 # Reserved words, so no column has such a name without quotes
 _NO_COLUMNS: Final = (
     "check", "constraint", "foreign", "fulltext", "index", "key", "like", "partition", "primary", "spatial", "unique",

@@ -102,7 +102,7 @@ async def _displace_key(sessions: Sessions, question: Question, statement: _Firs
 def _parse_unchecked(code: Code, database: str) -> TableDefinition | None:
     try:
         return parse_table(code, database)
-    except (IndexError, ValueError):  # mysqld is about to report the syntax error
+    except IndexError, ValueError:  # mysqld is about to report the syntax error
         return None
 
 

@@ -96,5 +96,5 @@ def encode_query(text: str, charset: str) -> bytes:
 def _find_codec(charset: str) -> str:
     try:
         return codecs.lookup(_CODECS.get(charset) or charset_by_name(charset).encoding).name
-    except (LookupError, AttributeError):
+    except LookupError, AttributeError:
         return "ascii"

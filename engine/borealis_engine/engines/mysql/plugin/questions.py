@@ -4,14 +4,12 @@ import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import IntFlag, StrEnum
-from typing import Final, ParamSpec, Self, TypeVar
+from typing import Final, Self
 
 from borealis_engine.engines.mysql.plugin import frames
 
 LONGEST: Final = (1 << 20) + (66 << 10)  # maximum size of a request in bytes: LONGEST_VETTED, REMEMBERED and the rest
 SHORT: Final = 2 << 10  # statements up to this length are parsed on the event loop, in about a millisecond
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 class Topic(StrEnum):
@@ -68,7 +66,7 @@ class Question:
         is_current = database == self.database
         return (SessionFact.ALTERS_DATABASE if is_current else SessionFact.ALTERS_ALL) in self.facts
 
-    async def compute(self, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+    async def compute[**P, T](self, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         """Call `work`, whose cost grows with the question's length. For a long question, call it in a thread."""
         if len(self.query) + len(self.temporary) <= SHORT:
             return work(*args, **kwargs)

@@ -94,7 +94,7 @@ class RowOrder:
             async with asyncio.timeout(HOLD_S):
                 while not (reader.at_eof() or await session.rows(_QUEUED, asked)):  # noqa: ASYNC110 (SQL has no event)
                     await asyncio.sleep(POLL_S)
-        except (TimeoutError, ServerDied, StatementFailed):
+        except TimeoutError, ServerDied, StatementFailed:
             await self._sessions.rows("kill query %s", (self._question.client,))
             raise
         await session.rows("unlock tables")

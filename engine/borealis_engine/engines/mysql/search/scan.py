@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import replace
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_engine.contract.tracing import LoggedTransaction
 from borealis_engine.contract.transactions import UNDO_SCHEMA, ChangeKind, FoundTransaction, TableChange
@@ -31,7 +31,7 @@ from borealis_engine.instance.sql_engine.series import ChangedRows, Commit, Seri
 from borealis_engine.volume.fastpath.walk_layout import WALK_BINLOG_XID, WALK_KEPT, WALK_PREFIX, WalkTable
 from borealis_engine.volume.fastpath.walker import RowTally, Walker
 
-Tallies: TypeAlias = defaultdict[TableName, RowTally]
+type Tallies = defaultdict[TableName, RowTally]
 _ROW_EVENTS: Final = frozenset(RowChange)
 _EMPTYING: Final = (ChangeKind.DROP_DATABASE, ChangeKind.DROP_TABLE, ChangeKind.TRUNCATE)
 _SYSTEM: Final = "mysql"  # the database of the server's and the agent's own tables

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import groupby, pairwise
-from typing import Final, Self, TypeAlias
+from typing import Final, Self
 
 from pymysql.charset import charset_by_id
 
@@ -16,7 +16,7 @@ from borealis_engine.engines.mysql.plugin.frames import decode_sql_mode
 from borealis_engine.engines.mysql.plugin.keys import GENERATED
 from borealis_engine.engines.mysql.plugin.lexer import Token, split_code
 
-TableName: TypeAlias = tuple[str, str]  # database and table
+type TableName = tuple[str, str]  # database and table
 _NO_COLUMNS: Final = ("index", "key", "primary", "foreign", "check", "constraint")
 _NO_NAMES: Final = (*_NO_COLUMNS, "unique", "fulltext", "spatial", "partition")  # after ADD, ALTER and DROP
 _KINDS: Final = ("table", "index", "view", "procedure", "function", "trigger", "event")

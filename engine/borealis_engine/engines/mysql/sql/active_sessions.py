@@ -27,7 +27,7 @@ _PLAIN_NAME: Final = re.compile(r"`[\w$-]+`")
 _LEXEMES: Final = {TokenKind.WORD: Lexeme.WORD, TokenKind.SIGN: Lexeme.SIGN}
 
 
-async def observe_sessions(sessions: Sessions) -> AsyncGenerator[Sequence[ActiveSession], None]:
+async def observe_sessions(sessions: Sessions) -> AsyncGenerator[Sequence[ActiveSession]]:
     """Yield a fresh sample of the active sessions on each iteration."""
     while True:
         found = await sessions.rows(_ACTIVE)

@@ -3,13 +3,12 @@
 import asyncio
 import logging
 from collections.abc import Coroutine, Iterable
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from borealis_engine.contract.monitoring import MONITOR_ROLE
 from borealis_engine.engines.mysql.sql.session import MysqlRefusal, Sessions
 from borealis_engine.volume.transport.tasks import stop_tasks
 
-T = TypeVar("T")
 log = logging.getLogger(__name__)
 POLL_S: Final = 0.1
 NO_SUCH_THREAD: Final = 1094
@@ -78,7 +77,7 @@ async def kill(sessions: Sessions, what: str, ids: Iterable[int], reason: str) -
                 raise
 
 
-async def unblocked(sessions: Sessions, work: Coroutine[Any, Any, T], reason: str) -> T:
+async def unblocked[T](sessions: Sessions, work: Coroutine[Any, Any, T], reason: str) -> T:
     """Await `work`, terminating the clients that block it, such as one that holds FLUSH TABLES WITH READ LOCK."""
     running = asyncio.create_task(work)
     try:

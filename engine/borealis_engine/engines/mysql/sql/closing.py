@@ -23,7 +23,7 @@ _CLIENTS: Final = """
 
 async def kill_idle_sessions(
     sessions: Sessions, peer: str, is_young: Callable[[int], bool], overdue: float
-) -> AsyncGenerator[int, None]:
+) -> AsyncGenerator[int]:
     """Terminate idle sessions, and yield how many sessions remain.
 
     Only sessions from the IP address `peer` are affected, or all if it is empty. `is_young` returns whether the session

@@ -9,7 +9,7 @@ Invariant: an event keeps its definer and its character set, and a failure to en
 import asyncio
 import logging
 from collections.abc import Sequence
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from borealis_engine.contract.mysql_names import quote_name
 from borealis_engine.engines.mysql.sql.schema import EVENTS
@@ -24,7 +24,7 @@ _THERE: Final = """
            options like '%READ ONLY=1%'
     from information_schema.events join information_schema.schemata_extensions on schema_name = event_schema
 """
-Name: TypeAlias = tuple[str, str]  # of the database, and of the event
+type Name = tuple[str, str]  # of the database, and of the event
 
 
 class Event(NamedTuple):

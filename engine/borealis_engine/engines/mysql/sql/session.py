@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, closing
 from pathlib import Path
-from typing import Any, Final, Self, TypeAlias
+from typing import Any, Final, Self
 
 import aiomysql
 from pymysql.constants import CLIENT
@@ -35,7 +35,7 @@ _OWN_WAY: Final = """
     completion_type = 0, sql_select_limit = 18446744073709551615, long_query_time = 31536000,
     information_schema_stats_expiry = 0, show_gipk_in_create_table_and_information_schema = 1
 """
-Row: TypeAlias = tuple[Any, ...]
+type Row = tuple[Any, ...]
 
 
 class MysqlRefusal(StatementFailed):

@@ -8,7 +8,7 @@ import json
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from borealis_engine.contract.audit import FOR_ALL_ROLES, LogEvent, RecordKind
 from borealis_engine.contract.names import SUPERUSER
@@ -18,7 +18,7 @@ from borealis_engine.engines.postgres.settings import STANDBY_NAME
 from borealis_engine.engines.postgres.sql.proxy_role import LOGIN_STATE
 from borealis_engine.engines.postgres.sql.session import AGENT
 
-Message: TypeAlias = Mapping[str, Any]
+type Message = Mapping[str, Any]
 TRUNCATED: Final = "truncated"  # a key that `parse_long_line` adds
 _PLACE: Final = ',"func_name":"'  # begins the short fields that follow all texts
 # The longest beginning of a line that ends within a string, between two of its characters

@@ -27,7 +27,7 @@ class WalFormat:
         """The size of a WAL page, whose header says where the next record begins."""
         return wal.PAGE
 
-    def with_alignment(self, alignment: int) -> "WalFormat":
+    def with_alignment(self, alignment: int) -> WalFormat:
         """Return the format of WAL with segments of this size."""
         return WalFormat(alignment)
 

@@ -11,7 +11,7 @@ import struct
 from collections.abc import Iterator
 from dataclasses import dataclass
 from enum import Enum, auto
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_engine.contract.volume import Epoch, Lsn, format_lsn, parse_lsn
 from borealis_engine.engines.postgres.formats import pgwire
@@ -82,7 +82,7 @@ class Gone:
     """The receiver has sent Terminate."""
 
 
-Event: TypeAlias = Identify | AskHistory | Start | CopyEnded | Gone | StandbyStatus | Feedback
+type Event = Identify | AskHistory | Start | CopyEnded | Gone | StandbyStatus | Feedback
 
 
 class WalSender:

@@ -82,7 +82,7 @@ class FeedServer:
         reader = _CountingReader()
         return asyncio.StreamReaderProtocol(reader, lambda _, writer: self._accept(reader, writer))
 
-    async def _accept(self, reader: "_CountingReader", writer: asyncio.StreamWriter) -> None:
+    async def _accept(self, reader: _CountingReader, writer: asyncio.StreamWriter) -> None:
         task = asyncio.current_task()
         assert task is not None
         self._tasks.add(task)
@@ -225,7 +225,7 @@ class _FeedConnection:
             with self._records.open_lender(self) as lender:
                 async with aclosing(self._records.pieces(start, lender)) as pieces:
                     await self._send(pieces, timeline)
-        except (FeedBroken, KeyError, ValueError, ConnectionError):
+        except FeedBroken, KeyError, ValueError, ConnectionError:
             self._writer.transport.abort()
 
     async def _send(self, pieces: AsyncIterator[RecordPiece], timeline: Epoch) -> None:

@@ -9,7 +9,7 @@ import signal
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_engine.contract.volume import Epoch, Lsn, format_lsn
 from borealis_engine.engines.postgres import directory
@@ -45,7 +45,7 @@ REPLAY_S: Final = 30.0  # seconds without progress. A single record may have 1 G
 PROMOTE_S: Final = 30.0  # seconds from pg_promote to the end of recovery
 POLL_S: Final = 0.005
 PROMOTE_SIGNAL: Final = "promote"  # file in the data directory (PROMOTE_SIGNAL_FILE, access/xlog.h)
-Positions: TypeAlias = tuple[int, int, int, int]  # replayed, received, passed on, scanned
+type Positions = tuple[int, int, int, int]  # replayed, received, passed on, scanned
 
 
 class PostgresPromotion:

@@ -25,9 +25,7 @@ REQUESTED_S: Final = 86400.0  # replay work credited for the writer's request, s
 _WAIT: Final = "select wait_event_type, wait_event from pg_stat_get_activity(null) where backend_type = 'startup'"
 
 
-async def observe_replay(
-    sql_address: SqlAddress, feed: FeedServer, *, measure: bool
-) -> AsyncGenerator[ReplayProgress, None]:
+async def observe_replay(sql_address: SqlAddress, feed: FeedServer, *, measure: bool) -> AsyncGenerator[ReplayProgress]:
     """Yield the current replay progress on each iteration.
 
     With `measure`, also report the CPU time and I/O that replay has used. In that mode, a writer's request for a page

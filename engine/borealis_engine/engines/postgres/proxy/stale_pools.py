@@ -8,7 +8,7 @@ import asyncio
 import logging
 import time
 from collections.abc import Awaitable, Callable, Collection
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 import psycopg
 
@@ -17,7 +17,7 @@ from borealis_engine.engines.postgres.sql.session import Session, rows
 
 log = logging.getLogger(__name__)
 LOOK_S: Final = 1.0
-State: TypeAlias = list[tuple[object, ...]]  # a result of LOGIN_STATE
+type State = list[tuple[object, ...]]  # a result of LOGIN_STATE
 
 
 class Pool(NamedTuple):

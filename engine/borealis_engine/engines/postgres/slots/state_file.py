@@ -69,13 +69,13 @@ class SlotState:
         """Whether the slot decodes prepared transactions at PREPARE."""
         return bool(_DECODING.unpack_from(self.content, _DECODING_AT)[2])
 
-    def invalidate(self) -> "SlotState":
+    def invalidate(self) -> SlotState:
         """Return a copy that is marked as having lost its WAL. It retains nothing, and consumers get an error."""
         content = bytearray(self.content)
         _FIELDS.pack_into(content, _FIELDS_AT, *self._fields[:2], 0, 0, 0, _WAL_REMOVED)
         return _seal(content)
 
-    def move(self, lsn: Lsn, *, restart_lsn: Lsn) -> "SlotState":
+    def move(self, lsn: Lsn, *, restart_lsn: Lsn) -> SlotState:
         """Return a copy with the given `restart_lsn`, and with `confirmed_flush` set to `lsn`."""
         content = bytearray(self.content)
         _FIELDS.pack_into(content, _FIELDS_AT, *self._fields[:4], restart_lsn, 0)

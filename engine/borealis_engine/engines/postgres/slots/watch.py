@@ -92,7 +92,7 @@ class Slots:
         self._dropped: dict[str, tuple[str, float]] = {}  # by the agent: why, and when
 
     @property
-    def standing_session(self) -> "Session | None":
+    def standing_session(self) -> Session | None:
         """Return the session that polls the replication slots, if open. Other tasks may run short queries in it."""
         return None if self._connection is None or self._connection.closed else self._connection
 
@@ -154,7 +154,7 @@ class Slots:
                 try:
                     await _create_own(connection)
                     return
-                except (psycopg.errors.DuplicateObject, psycopg.errors.ConfigurationLimitExceeded):
+                except psycopg.errors.DuplicateObject, psycopg.errors.ConfigurationLimitExceeded:
                     if not left:
                         raise
 

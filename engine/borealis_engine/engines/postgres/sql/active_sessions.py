@@ -43,7 +43,7 @@ _COUNTS: Final = """
 """
 
 
-async def observe_sessions(sql_address: SqlAddress) -> AsyncGenerator[Sequence[ActiveSession], None]:
+async def observe_sessions(sql_address: SqlAddress) -> AsyncGenerator[Sequence[ActiveSession]]:
     """Yield a sample of the active sessions on each iteration. One connection is reused, to avoid forking backends.
 
     While the instance is idle, the query is skipped: the last sample was empty, and no backend has run since.

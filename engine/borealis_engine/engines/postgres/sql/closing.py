@@ -23,7 +23,7 @@ _CLIENTS: Final = """
 
 async def wake_idle_sessions(
     sql_address: SqlAddress, peer: str, is_young: Callable[[int], bool], overdue: float
-) -> AsyncGenerator[int, None]:
+) -> AsyncGenerator[int]:
     """Signal idle client backends to exit for a switchover, and repeatedly yield how many client backends remain.
 
     Only clients at the address `peer` are affected, or all if it is empty. `is_young` returns whether the session from

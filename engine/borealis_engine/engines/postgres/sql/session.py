@@ -9,7 +9,7 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass
-from typing import Any, Final, Self, TypeAlias, TypeVar
+from typing import Any, Final, Self
 
 import psycopg
 from psycopg.abc import Buffer
@@ -66,12 +66,11 @@ _PROGRESS = """
            (select received_tli from pg_stat_wal_receiver)
 """
 
-T = TypeVar("T")
 # SQLSTATEs of a session cancelled by replay (40001, or 40P01 for a buffer), of a terminated one, and of a connection
 # that ended without one.
 _LOST: Final = ("40001", "40P01", "57P01", None)
-Session: TypeAlias = "psycopg.AsyncConnection[tuple[object, ...]]"
-Params: TypeAlias = Sequence[object] | Mapping[str, object]
+type Session = "psycopg.AsyncConnection[tuple[object, ...]]"
+type Params = Sequence[object] | Mapping[str, object]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -173,7 +172,7 @@ def sql_errors(kind: type[InstanceError] = StatementFailed) -> Iterator[None]:
         raise kind(f"PostgreSQL refuses: {error}") from error
 
 
-async def persist(sql_address: SqlAddress, work: Callable[[Session], Awaitable[T]]) -> T:
+async def persist[T](sql_address: SqlAddress, work: Callable[[Session], Awaitable[T]]) -> T:
     """Call `work` with a session, and again with a new one whenever it is lost. So `work` must be safe to repeat.
 
     Replay may cancel any session of a standby, which does not mean that PostgreSQL has died. Raise ServerDied if no

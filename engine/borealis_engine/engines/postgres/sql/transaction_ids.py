@@ -9,13 +9,12 @@ Invariant: users get no ID of that reserve, and the agent leaves more than 2 mil
 
 from collections.abc import Awaitable, Callable
 from contextlib import nullcontext
-from typing import Final, TypeVar
+from typing import Final
 
 import psycopg
 
 from borealis_engine.engines.postgres.sql.session import Session
 
-T = TypeVar("T")
 OLDEST_AGE: Final = (1 << 31) - 2_100_000  # `hold_catalog_rows` of preload/internals.c relies on this bound
 # No such directory exists. Its name is a request to preload/slots.c, and without the library nothing happens
 _TAKE_RESERVED: Final = f"""
@@ -24,7 +23,7 @@ _TAKE_RESERVED: Final = f"""
 """
 
 
-async def with_transaction_id(connection: Session, work: Callable[[], Awaitable[T]], *, atomic: bool = False) -> T:
+async def with_transaction_id[T](connection: Session, work: Callable[[], Awaitable[T]], *, atomic: bool = False) -> T:
     """Call `work`, even if wraparound protection has stopped PostgreSQL from assigning transaction IDs.
 
     If PostgreSQL refuses an XID, `work` is called again in a transaction that gets one of the XIDs reserved for

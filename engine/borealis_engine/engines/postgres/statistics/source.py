@@ -51,7 +51,7 @@ _TERMINATE: Final = "select pg_terminate_backend(pid) from pg_stat_activity wher
 class PostgresStatistics:
     """The statistics of one PostgreSQL."""
 
-    def __init__(self, sql_address: SqlAddress, data: Path, standing: Callable[[], "Session | None"]) -> None:
+    def __init__(self, sql_address: SqlAddress, data: Path, standing: Callable[[], Session | None]) -> None:
         """Prepare to collect statistics from the server at `sql_address`, whose data directory is `data`.
 
         `standing` returns an already open session that short queries may borrow, or None if no such session is open.

@@ -65,7 +65,7 @@ async def primary(
 
 async def connect(
     sql_address: SqlAddress, user: str, password: str, dbname: str, **more: str
-) -> "psycopg.AsyncConnection[tuple[object, ...]]":
+) -> psycopg.AsyncConnection[tuple[object, ...]]:
     """Connect over TCP, as a client does."""
     conninfo = psycopg.conninfo.make_conninfo(
         host=ADDRESS, port=sql_address.port, user=user, password=password, dbname=dbname, connect_timeout=5, **more

@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from crc32c import crc32c
 
@@ -53,7 +53,7 @@ class DamagedContent:
     is_in_image: bool = False  # those bytes come from the page image
 
 
-Findings: TypeAlias = Mapping[DamagedPage, DamagedContent]
+type Findings = Mapping[DamagedPage, DamagedContent]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -64,7 +64,7 @@ class Replacements(JsonValue):
     at: float = 0.0  # of the last one, in seconds since 1970
     pages: tuple[str, ...] = ()  # the damage of the last one; see `identify`
 
-    def add(self, pages: Collection[str], now: float) -> "Replacements":
+    def add(self, pages: Collection[str], now: float) -> Replacements:
         """Return a copy that counts one more data directory as discarded, because of the damaged `pages`.
 
         The count starts over if the previous directory was discarded long ago.
@@ -206,7 +206,7 @@ def _read_page(data: Path, files: LazyFiles, page: DamagedPage) -> bytes:
     """Return a page as the server would read it; empty if the file is gone or the page cannot be fetched now."""
     try:
         return b"".join(part for _, part in files.read(data / page.path, *_locate(page)))
-    except (OSError, VolumeError, ManifestMalformed):
+    except OSError, VolumeError, ManifestMalformed:
         return b""
 
 

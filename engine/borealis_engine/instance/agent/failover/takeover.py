@@ -6,7 +6,7 @@ reasons: a higher epoch, a lost lease, the death of the server, a resignation.
 
 import asyncio
 from collections.abc import Coroutine
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from borealis_engine.contract.volume import format_lsn
 from borealis_engine.instance.agent.replica import Replica
@@ -22,7 +22,6 @@ from borealis_engine.volume.client.log.leadership import Leadership
 from borealis_engine.volume.core.effects import Elected
 from borealis_engine.volume.core.messages import History
 
-T = TypeVar("T")
 CAMPAIGN_S: Final = 8.0  # election timeout, in addition to twice the lease; after that the operator asks again
 CREATION_S: Final = 120.0  # seconds for an election during which image 0 is created and uploaded
 
@@ -84,7 +83,7 @@ def halt_at_end(server: Server, leadership: Leadership, *, lease: float) -> None
     leadership.ended.add_done_callback(lambda _: process.halt(choose_grace(lease)))
 
 
-async def unless_ended(leadership: Leadership, work: Coroutine[Any, Any, T]) -> T:
+async def unless_ended[T](leadership: Leadership, work: Coroutine[Any, Any, T]) -> T:
     """Run a step, and raise LeadershipEnded if the leadership ends first."""
     task = asyncio.create_task(work)
     either: set[asyncio.Future[Any]] = {task, leadership.ended}

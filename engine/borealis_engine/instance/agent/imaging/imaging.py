@@ -15,7 +15,7 @@ from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, Protocol, TypeAlias, TypeVar
+from typing import Any, Final, Protocol
 
 from borealis_engine.contract.volume import Epoch, Lsn, MemberId, VolumeConfig, format_lsn
 from borealis_engine.instance.agent.imaging.image_comparison import ComparisonPolicy, ImageComparison
@@ -38,8 +38,7 @@ from borealis_engine.volume.core.messages import HeldImage, History, ImageFeedba
 from borealis_engine.volume.core.placement import largest_blob
 from borealis_engine.volume.proto.manifest import ImagePoint, Piece, parse_manifest
 
-T = TypeVar("T")
-Quiesced: TypeAlias = Callable[[], AbstractAsyncContextManager[StillPoint | None]]  # `Server.quiesced`
+type Quiesced = Callable[[], AbstractAsyncContextManager[StillPoint | None]]  # `Server.quiesced`
 log = logging.getLogger(__name__)
 RETRY_S: Final = 2.0  # seconds between two attempts while an image is due and the server cannot be quiesced yet
 FAILED_S: Final = 10.0  # seconds after an attempt that failed
@@ -412,7 +411,7 @@ class Imaging:
         self._stream.keep_only(self._capture.streamed)
         try:
             return await self._in_thread(capture)
-        except (CaptureFailed, OSError, VolumeFull):
+        except CaptureFailed, OSError, VolumeFull:
             await self._release_except(self._capture.streamed)
             raise
 
@@ -448,10 +447,11 @@ class Imaging:
             log.error("discarded a page image that differs from its directory: %s", difference)
         return bool(differences)
 
-    async def _in_thread(self, work: Callable[[], T]) -> T:
+    async def _in_thread[T](self, work: Callable[[], T]) -> T:
         """Call `work` in a thread. `aclose` waits for the thread even if this call is cancelled."""
-        self._working = asyncio.ensure_future(asyncio.to_thread(work))
-        return await asyncio.shield(self._working)
+        working = asyncio.ensure_future(asyncio.to_thread(work))
+        self._working = working
+        return await asyncio.shield(working)
 
     async def _publish(self, image: CapturedImage) -> None:
         """Upload and commit a captured page image. This runs in the background, independently of replay."""

@@ -9,15 +9,13 @@ import logging
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from borealis_engine.contract.formats import JsonValue
 from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.volume import VolumeConfig, parse
 
 log = logging.getLogger(__name__)
-T = TypeVar("T", bound=JsonValue)
-Value = TypeVar("Value")
 NAME: Final = "settings.json"
 VOLUME: Final = "volume.json"
 
@@ -53,12 +51,12 @@ def keep_value(path: Path, value: JsonValue | VolumeConfig) -> None:
         log.warning("could not save %s, so a container restart will lose its latest content: %s", path.name, error)
 
 
-def read_kept_value(path: Path, kind: type[T]) -> T | None:
+def read_kept_value[T: JsonValue](path: Path, kind: type[T]) -> T | None:
     """Return a value that `keep_value` has saved; None if there is none, or it cannot be read."""
     return _read_kept(path, kind.from_json)
 
 
-def _read_kept(path: Path, decode: Callable[[bytes], Value]) -> Value | None:
+def _read_kept[Value](path: Path, decode: Callable[[bytes], Value]) -> Value | None:
     try:
         with suppress(FileNotFoundError):
             return decode(path.read_bytes())

@@ -10,7 +10,7 @@ import logging
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_engine.contract.settings import SLOT_PARAMETERS, Settings, list_slot_needs
 from borealis_engine.contract.topology import Topology
@@ -26,7 +26,7 @@ from borealis_engine.instance.sql_engine.values import Vetted
 from borealis_engine.service.host.errors import ServerDied, StartFailed
 
 log = logging.getLogger(__name__)
-Make: TypeAlias = Callable[[ServerConfiguration], Awaitable[Replica]]
+type Make = Callable[[ServerConfiguration], Awaitable[Replica]]
 LONGEST: Final = 400  # characters of a reason, which is part of every status message
 
 

@@ -3,7 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_engine.contract.settings import Settings
 from borealis_engine.instance.sql_engine.engine import SqlEngine
@@ -14,7 +14,7 @@ from borealis_engine.service.host.errors import CommandFailed
 from borealis_engine.service.host.memory import memory, memory_limit
 
 log = logging.getLogger(__name__)
-_Key: TypeAlias = frozenset[tuple[str, str]]
+type _Key = frozenset[tuple[str, str]]
 REMEMBERED: Final = 4  # results; one vetting has a round for the engine's programs, and more for replaced values
 
 

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from datetime import UTC, datetime
 from functools import partial
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 from borealis_engine.contract.encryption import WrappedRing
 from borealis_engine.contract.volume import Lsn, MemberId, format_lsn
@@ -65,7 +65,7 @@ class Origin(Protocol):
 
 
 # Opens an origin for one attempt at a restoration. It gets the members of the new volume, and the instance's zone.
-OpenOrigin: TypeAlias = Callable[[Members, str], Origin]
+type OpenOrigin = Callable[[Members, str], Origin]
 
 
 def open_source(point: Point, members: Members, zone: str, *, kms_key: KmsKey | None = None) -> Origin:

@@ -17,7 +17,7 @@ from contextlib import AsyncExitStack, aclosing, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_engine.contract.formats import JsonValue
 from borealis_engine.contract.status import InstanceStatus, ResyncStatus, Role
@@ -57,7 +57,7 @@ RECENT_S: Final = 3600.0
 AGAIN_S: Final = 2.0  # seconds between two attempts
 SHUTDOWN: Final = "shutdown.json"
 IMAGING: Final = "the writer's changed pages become the next page image"
-OpenChanges: TypeAlias = Callable[[], Awaitable[ChangedFiles]]
+type OpenChanges = Callable[[], Awaitable[ChangedFiles]]
 SALVAGE: Final = "repair that or drop the affected table, or else dump all data that can be read"
 
 

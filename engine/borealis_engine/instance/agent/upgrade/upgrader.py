@@ -15,6 +15,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager
 from dataclasses import replace
+from functools import partial
 from typing import Any, Final
 
 from borealis_engine.contract.status import InstanceStatus, Role
@@ -198,7 +199,7 @@ class Upgrader:
         origin = await stack.enter_async_context(self._open_origin(point))
         recovering = recover_point(origin, upgrade.source, setup, keys=self._members.keys, tell=self._tell)
         recovered = await stack.enter_async_context(recovering)
-        stack.push_async_callback(asyncio.to_thread, shutil.rmtree, work, ignore_errors=True)
+        stack.push_async_callback(asyncio.to_thread, partial(shutil.rmtree, work, ignore_errors=True))
         make_private(work, setup.account)
         replica = recovered.replica
         assert replica.directory is not None

@@ -5,9 +5,8 @@ survives a failed write during its shutdown.
 """
 
 from collections.abc import Awaitable, Callable
-from typing import TypeAlias
 
-MayDiscard: TypeAlias = Callable[[str], Awaitable[bool]]  # whether a problem may be cured by a new data directory now
+type MayDiscard = Callable[[str], Awaitable[bool]]  # whether a problem may be cured by a new data directory now
 
 
 async def always_discard(problem: str) -> bool:

@@ -196,7 +196,7 @@ class DeferredFiles:
         with self.creating:
             try:
                 file = self._files.create(path, size)
-            except (FileExistsError, FileNotFoundError):
+            except FileExistsError, FileNotFoundError:
                 return  # only a later image has it, and the server has created its own, or has removed the folder
             self._created[path] = (file.inode, size)
             image.add(file, path, size)

@@ -9,7 +9,6 @@ from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, nullcontext
 from functools import partial
 from pathlib import Path
-from typing import TypeAlias
 
 from borealis_engine.instance.cache.fetching.deferred_files import DeferredFiles
 from borealis_engine.instance.cache.fetching.missing_pages import MissingPages
@@ -17,7 +16,7 @@ from borealis_engine.instance.preload.library_requests import serve_requests
 from borealis_engine.volume.client.errors import BlobUnavailable
 from borealis_engine.volume.proto.manifest import ManifestMalformed
 
-Report: TypeAlias = Callable[[str, Callable[[], Awaitable[object]]], None]  # gets an error, and what to try again
+type Report = Callable[[str, Callable[[], Awaitable[object]]], None]  # gets an error, and what to try again
 
 
 def answer_file_requests(

@@ -73,12 +73,12 @@ class ExtentPages(ctypes.Structure):
     _fields_ = (*_numbers("inode number"), ("bits", Bits))
 
 
-def render_bits(pages: int) -> "ctypes.Array[ctypes.c_uint64]":
+def render_bits(pages: int) -> ctypes.Array[ctypes.c_uint64]:
     """Convert an extent's page bitmap from an integer to the C array that the native libraries use."""
     return Bits.from_buffer_copy(pages.to_bytes(ctypes.sizeof(Bits), "little"))
 
 
-def parse_bits(pages: "ctypes.Array[ctypes.c_uint64]") -> int:
+def parse_bits(pages: ctypes.Array[ctypes.c_uint64]) -> int:
     """Convert an extent's page bitmap from a C array to an integer."""
     return int.from_bytes(bytes(pages), "little")
 

@@ -172,7 +172,7 @@ class NativePages:
             returned.set_result(None)
 
 
-def _render_wants(wanted: Wanted, exactly: Container[Extent]) -> "ctypes.Array[layout.PageWant]":
+def _render_wants(wanted: Wanted, exactly: Container[Extent]) -> ctypes.Array[layout.PageWant]:
     wants = (layout.PageWant * len(wanted))()
     for want, (extent, pages) in zip(wants, wanted.items(), strict=True):
         want.inode = extent[0].inode

@@ -16,7 +16,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iter
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from itertools import chain
-from typing import Final, TypeVar
+from typing import Final
 
 from borealis_engine.instance.cache.fetching.crash_guard import CrashGuard
 from borealis_engine.instance.cache.fetching.deferred_files import DeferredFiles
@@ -40,7 +40,6 @@ from borealis_engine.volume.proto.pages import EXTENT_PAGES, PAGE
 from borealis_engine.volume.transport.tasks import start_task, stop_tasks
 
 log = logging.getLogger(__name__)
-T = TypeVar("T")
 BATCH_S: Final = 3.0  # seconds after which a batch is given up: one unreachable blob must not block other extents
 WARM: Final = 256  # pages of an extent; if the server has needed so many, it will need most chunks again
 STEP: Final = 256  # pages that the background fetches at once
@@ -405,12 +404,12 @@ class PageFaults:
                 self.error = ""
 
 
-async def _insist(guard: CrashGuard, read: Callable[[], Awaitable[T]]) -> T:
+async def _insist[T](guard: CrashGuard, read: Callable[[], Awaitable[T]]) -> T:
     """Repeat `read` for as long as its failure would crash a writer that may have the only copy."""
     while True:
         try:
             return await read()
-        except (BlobUnavailable, ManifestMalformed):
+        except BlobUnavailable, ManifestMalformed:
             if not await guard.must_wait(UNAVAILABLE):
                 raise
         await asyncio.sleep(PROBE_S)

@@ -157,7 +157,7 @@ class PageQuestions:
     async def _answer_bypass(self, file: TrackedFile, first: int, count: int) -> bytes:
         try:
             content = await self._bypass(file, first, count)
-        except (BlobUnavailable, ManifestMalformed):  # `bypass` has reported it
+        except BlobUnavailable, ManifestMalformed:  # `bypass` has reported it
             return ANSWER.pack(errno.EIO)
         return ANSWER.pack(0) if content is None else ANSWER.pack(CONTENT) + content
 

@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import islice
-from typing import Final, Generic, TypeAlias, TypeVar
+from typing import Final
 
 from borealis_engine.instance.images.image_reader import Stretch, find_neighbours
 from borealis_engine.instance.images.piece_reader import Read, read_pieces
@@ -18,13 +18,12 @@ from borealis_engine.volume.proto.manifest import Piece
 from borealis_engine.volume.proto.pages import EXTENT, PAGE, ChunkCipher, Layer, find_chunks, unpack_chunk
 from borealis_engine.volume.proto.tree import Extent, find_live
 
-File = TypeVar("File")  # by which the caller knows a file
-LiveLayers: TypeAlias = list[tuple[Layer, int]]  # the layers of an extent that have live pages, and those as bits
+type LiveLayers = list[tuple[Layer, int]]  # the layers of an extent that have live pages, and those as bits
 TABLES: Final = 4096  # chunk tables that are cached, of 1 KiB each
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class LayerPart(Generic[File]):
+class LayerPart[File]:
     """A request for some pages of one layer, which holds the pages of an extent that one page image has written.
 
     `wanted` and `shown` are bitmaps of pages.
@@ -39,7 +38,7 @@ class LayerPart(Generic[File]):
 
 
 # A chunk's layer, its number there, its piece and its pages
-_Chunk: TypeAlias = tuple[LayerPart[File], int, Piece, Sequence[int]]
+type _Chunk[File] = tuple[LayerPart[File], int, Piece, Sequence[int]]
 
 
 def list_live(extent: Extent, pages: int) -> LiveLayers:
@@ -50,7 +49,7 @@ def list_live(extent: Extent, pages: int) -> LiveLayers:
     return [(layer, live) for layer, live in find_live(extent, pages) if live]
 
 
-def locate_pages(
+def locate_pages[File](
     tree: FileTree, file: File, key: ExtentKey, layers: LiveLayers, *, wanted: int = -1, shown: int = -1
 ) -> Iterator[LayerPart[File]]:
     """Yield the locations of an extent's `wanted` pages, one for each stored group of pages (layer) that has any.
@@ -71,7 +70,7 @@ class PageReader:
         self._read = read
         self._tables: dict[Piece, bytes] = {}  # the oldest first
 
-    async def _read_tables(self, parts: Iterable[LayerPart[File]]) -> dict[Piece, bytes]:
+    async def _read_tables[File](self, parts: Iterable[LayerPart[File]]) -> dict[Piece, bytes]:
         """Return the lookup tables that say where in their blobs the pages in `parts` are stored.
 
         There is one table for each stored group of pages (layer). Tables are fetched on first use, and cached.
@@ -84,7 +83,7 @@ class PageReader:
             del self._tables[table]
         return known | fresh
 
-    async def read(self, parts: Sequence[LayerPart[File]]) -> dict[File, Iterator[Stretch]]:
+    async def read[File](self, parts: Sequence[LayerPart[File]]) -> dict[File, Iterator[Stretch]]:
         """Fetch the pages in `parts`, and return an iterator over them for each file, which unpacks them lazily.
 
         This call or an iterator raises ManifestMalformed if a blob is malformed. Errors from reading a blob propagate.
@@ -99,7 +98,7 @@ class PageReader:
         return {file: _unpack(each, texts) for file, each in chunks.items()}
 
 
-def _unpack(chunks: Sequence[_Chunk[File]], texts: Mapping[Piece, bytes]) -> Iterator[Stretch]:
+def _unpack[File](chunks: Sequence[_Chunk[File]], texts: Mapping[Piece, bytes]) -> Iterator[Stretch]:
     for part, number, piece, numbers in chunks:
         content = memoryview(unpack_chunk(part.unseal(number, texts[piece]), len(numbers)))
         for begin, end in find_neighbours(numbers, part.shown):

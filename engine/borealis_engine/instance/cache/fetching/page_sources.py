@@ -7,7 +7,7 @@ has uploaded (spilled) the page, that upload is the valid copy. Otherwise the pa
 from collections.abc import Container, Iterable, Iterator
 from itertools import chain
 from operator import itemgetter
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 from borealis_engine.instance.cache.fetching.page_reader import (
     LayerPart,
@@ -24,7 +24,7 @@ from borealis_engine.volume.client.errors import BlobAbsent
 from borealis_engine.volume.proto.tree import count_extents, count_pages
 
 NO_COPY: Final = "a missing page is neither spilled nor in the page image"
-Contents: TypeAlias = dict[TrackedFile, Iterator[Stretch]]
+type Contents = dict[TrackedFile, Iterator[Stretch]]
 
 
 class Spilled(Protocol):

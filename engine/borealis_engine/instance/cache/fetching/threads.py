@@ -7,14 +7,12 @@ import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from typing import Final, TypeVar, TypeVarTuple
+from typing import Final
 
-T = TypeVar("T")
-Arguments = TypeVarTuple("Arguments")
 _THREADS: Final = ThreadPoolExecutor(8, "cache")
 
 
-async def in_thread(work: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
+async def in_thread[*Arguments, T](work: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
     """Call `work` in a thread. On cancellation, wait for it to finish, so that the caller's locks stay held."""
     working = asyncio.get_running_loop().run_in_executor(_THREADS, work, *arguments)
     try:

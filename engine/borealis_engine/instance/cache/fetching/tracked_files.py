@@ -13,7 +13,6 @@ import signal
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from borealis_engine.instance.cache.fetching.missing_pages import FOLDER, MissingPages
 from borealis_engine.volume.proto.pages import PAGE
@@ -68,8 +67,8 @@ class TrackedFile:
             return False
 
 
-Extent: TypeAlias = tuple[TrackedFile, int]  # a file, and the number of the extent
-Wanted: TypeAlias = Mapping[Extent, int]  # pages as bits
+type Extent = tuple[TrackedFile, int]  # a file, and the number of the extent
+type Wanted = Mapping[Extent, int]  # pages as bits
 
 
 class TrackedFiles:

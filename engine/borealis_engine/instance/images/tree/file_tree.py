@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Set
 from dataclasses import dataclass
 from functools import partial
 from itertools import islice
-from typing import ClassVar, Final, Protocol, TypeAlias, TypeVar
+from typing import ClassVar, Final, Protocol
 
 from borealis_engine.instance.images.tree.blob_usage import BlobUse
 from borealis_engine.instance.images.tree.node_store import Lookup, NodeStore
@@ -13,9 +13,8 @@ from borealis_engine.volume.proto.manifest import BaseImage, Piece
 from borealis_engine.volume.proto.pages import ChunkCipher, Layer, keep_plain
 from borealis_engine.volume.proto.tree import Extent, count_extents
 
-T = TypeVar("T")
-ExtentKey: TypeAlias = tuple[str, int]  # the path of a file, and the number of an extent
-SectionKey: TypeAlias = tuple[str, int]  # the path of a file, and the number of a section
+type ExtentKey = tuple[str, int]  # the path of a file, and the number of an extent
+type SectionKey = tuple[str, int]  # the path of a file, and the number of a section
 BATCH_EXTENTS: Final = 2048  # extents that a pass over a whole image holds in memory at a time
 
 
@@ -129,7 +128,7 @@ def list_keys(sizes: Mapping[str, int]) -> Iterator[ExtentKey]:
         yield from ((path, number) for number in range(count_extents(sizes[path])))
 
 
-def in_batches(items: Iterable[T], size: int = BATCH_EXTENTS) -> Iterator[list[T]]:
+def in_batches[T](items: Iterable[T], size: int = BATCH_EXTENTS) -> Iterator[list[T]]:
     """Yield the items in lists of at most `size`."""
     left = iter(items)
     while batch := list(islice(left, size)):

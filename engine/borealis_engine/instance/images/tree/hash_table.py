@@ -8,7 +8,7 @@ import struct
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
-from typing import Final, Self, TypeAlias
+from typing import Final, Self
 
 from crc32c import crc32c
 
@@ -18,8 +18,8 @@ from borealis_engine.volume.proto.manifest import Piece
 from borealis_engine.volume.proto.tree import choose_buckets, refusing
 from borealis_engine.volume.proto.tree_nodes import RecordCodec
 
-Entries: TypeAlias = dict[bytes, bytes]
-TableChanges: TypeAlias = dict[bytes, bytes | None]  # None removes the key
+type Entries = dict[bytes, bytes]
+type TableChanges = dict[bytes, bytes | None]  # None removes the key
 INDEX_BUCKETS: Final = 128
 _HEAD: Final = struct.Struct("<QQ")  # the numbers of entries and buckets. The index pages follow
 
@@ -59,7 +59,7 @@ class HashTable:
             return {}
         pieces = yield from self._find_buckets(codec, numbers)
         texts = yield {piece: self._bucket_place(number) for number, piece in pieces.items()}
-        found = Entries()
+        found: Entries = {}
         with refusing(f"bucket of {self.name}"):
             for piece in pieces.values():
                 items = iter(parse_node(texts, piece))
@@ -72,7 +72,7 @@ class HashTable:
 
     def read_all(self, codec: RecordCodec) -> Lookup[Entries]:
         """Return all entries of the table."""
-        found = Entries()
+        found: Entries = {}
         for page in range(len(self.index)):
             found |= yield from self.read_page(codec, page)
         return found
@@ -85,7 +85,7 @@ class HashTable:
         buckets = yield from self._find_buckets(codec, range(self.buckets))
         return [*self.index, *buckets.values()]
 
-    def update(self, writer: NodeWriter, changes: TableChanges) -> "HashTable":
+    def update(self, writer: NodeWriter, changes: TableChanges) -> HashTable:
         """Apply `changes`, and return the new version of the hash table. This blocks.
 
         Only the buckets and index pages that change, or that are stored in a blob being compacted, are written.
@@ -103,7 +103,7 @@ class HashTable:
         after = _apply(nodes.wait_for(self.read_all(nodes.codec)), changes)
         return HashTable(name=self.name, entries=entries, buckets=buckets)._write(writer, after, range(buckets))
 
-    def _write(self, writer: NodeWriter, entries: Entries, dirty: Collection[int]) -> "HashTable":
+    def _write(self, writer: NodeWriter, entries: Entries, dirty: Collection[int]) -> HashTable:
         """Rewrite the buckets numbered in `dirty` from `entries`, and their index pages. Return the new table."""
         items = defaultdict[int, list[bytes]](list)
         for key, value in entries.items():

@@ -10,7 +10,7 @@ import threading
 from collections import OrderedDict
 from collections.abc import Generator, Iterable, Mapping
 from functools import lru_cache
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 from borealis_engine.instance.images.blob_cipher import BlobDecryptor
 from borealis_engine.instance.images.piece_reader import Read, read_pieces
@@ -20,10 +20,9 @@ from borealis_engine.volume.core.messages import MAX_RANGES
 from borealis_engine.volume.proto.manifest import BaseImage, Piece
 from borealis_engine.volume.proto.tree_nodes import RecordCodec, TreeNode
 
-T = TypeVar("T")
-Places: TypeAlias = Mapping[Piece, str]  # nodes, each with the associated data (AAD) of its encryption
-Texts: TypeAlias = Mapping[Piece, bytes]  # decrypted, and still compressed
-Lookup: TypeAlias = Generator[Places, Texts, T]
+type Places = Mapping[Piece, str]  # nodes, each with the associated data (AAD) of its encryption
+type Texts = Mapping[Piece, bytes]  # decrypted, and still compressed
+type Lookup[T] = Generator[Places, Texts, T]
 CACHE_BYTES: Final = 32 << 20
 ENTRY_BYTES: Final = 400  # memory overhead of a cached node
 SMALL_NODE: Final = 8 << 10  # recently used nodes below this size are cached in parsed form
@@ -89,11 +88,11 @@ class NodeStore:
         self._cache = NodeCache()
         self._unpublished: dict[Piece, bytes] = {}
 
-    def share_cache(self, earlier: "NodeStore") -> None:
+    def share_cache(self, earlier: NodeStore) -> None:
         """Share the cache of file tree nodes with an `earlier` page image's store, since most nodes are the same."""
         self._cache = earlier._cache
 
-    def fork(self) -> "NodeStore":
+    def fork(self) -> NodeStore:
         """Return a copy of this store for building the file tree of a new page image.
 
         The copy shares the cache of tree nodes, but keeps its own unpublished nodes and encryption keys.
@@ -107,7 +106,7 @@ class NodeStore:
             forked.decryptor.names = keys
         return forked
 
-    async def load(self, lookup: Lookup[T]) -> T:
+    async def load[T](self, lookup: Lookup[T]) -> T:
         """Run a small file tree lookup on the event loop, fetching the nodes that it needs, and return its result.
 
         Raise ManifestMalformed if the tree is malformed. Errors from reading a blob propagate.
@@ -120,7 +119,7 @@ class NodeStore:
             result: T = stop.value
             return result
 
-    async def load_large(self, lookup: Lookup[T]) -> T:
+    async def load_large[T](self, lookup: Lookup[T]) -> T:
         """Run a large lookup like `load`, but do its computation in a thread."""
         results = list[T]()
 
@@ -142,7 +141,7 @@ class NodeStore:
         pieces = {use.piece for use in image.manifest.shards}
         image.kept.update(await read_pieces(pieces - image.kept.keys(), self._read))
 
-    def wait_for(self, lookup: Lookup[T], new: Texts | None = None) -> T:
+    def wait_for[T](self, lookup: Lookup[T], new: Texts | None = None) -> T:
         """Run a file tree lookup synchronously, in the thread that builds a page image, and return its result.
 
         `new` supplies tree nodes that the store does not have yet. Raise CaptureFailed while the storage nodes are

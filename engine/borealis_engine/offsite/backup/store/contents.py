@@ -11,7 +11,7 @@ from bisect import bisect_right
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
-from typing import Final, TypeVar
+from typing import Final
 
 from borealis_engine.contract.formats import parse_value
 from borealis_engine.contract.volume import Lsn
@@ -45,7 +45,6 @@ IMAGE_VARIANT: Final = "image-variant"  # the last `spec.imageVariant` of the cl
 MARKS: Final = "marks"  # a folder; marks record the end of the log, and advance an idle restorable time
 NOTHING: Final = LogSpan(start=Lsn(0), end=Lsn(0))
 READS: Final = 8  # concurrent object reads
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -391,7 +390,7 @@ async def _list(contents: Contents, folder: str) -> list[str]:
     return [each.name.removeprefix(contents.folder) for each in listed]
 
 
-async def _read_object(store: ObjectStore, name: str, parse: Callable[[bytes], T]) -> T:
+async def _read_object[T](store: ObjectStore, name: str, parse: Callable[[bytes], T]) -> T:
     try:
         return parse(await store.get(name))
     except ObjectMalformed as error:

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from functools import cache
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from urllib.parse import unquote, urlsplit
 
 import obstore
@@ -27,7 +27,6 @@ from obstore.store import from_url
 from borealis_engine.offsite.backup.store.errors import ObjectMissing, StoreFailed, explain, find_remedy
 from borealis_engine.offsite.backup.store.settings import read_settings
 
-T = TypeVar("T")
 REMEDY: Final = "look at {field}.url and the keys of its Secret"
 ANSWER: Final = timedelta(seconds=30)  # timeout for the first byte, between packets, and for all retries
 WHOLE: Final = timedelta(hours=1)  # total timeout for a response that keeps arriving
@@ -165,7 +164,7 @@ class ObjectStore:
                 with suppress(FileNotFoundError):
                     obstore.delete(self._store, name)
 
-    async def _ask(self, verb: str, what: str, call: Callable[[], T]) -> T:
+    async def _ask[T](self, verb: str, what: str, call: Callable[[], T]) -> T:
         def ask() -> T:
             with self._mapping_errors(f"{self.url}: cannot {verb} {what}", missing=f"{self.url} has no {what}"):
                 return call()

@@ -108,7 +108,7 @@ class StoredBlobs:
         self._swept_until = time.monotonic() + len(named) * LISTING_S
         return unnamed, newest
 
-    async def find_lacking(self, image: BackupImage, listing: "BlobListing") -> set[str]:
+    async def find_lacking(self, image: BackupImage, listing: BlobListing) -> set[str]:
         """Return the names of the backup objects that a page image needs, but that are missing or unusable.
 
         An index (an object that lists blobs) is unusable if it is damaged, or if any blob that it lists is missing.

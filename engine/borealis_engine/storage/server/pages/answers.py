@@ -8,7 +8,7 @@ connection, unless the disk has failed. Damage is reported to the scrubber.
 import hashlib
 import threading
 import time
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 from borealis_engine.contract.insights import ChunkName
 from borealis_engine.contract.names import ROLE_STORAGE
@@ -56,7 +56,7 @@ from borealis_engine.volume.proto.frames import PIECE
 from borealis_engine.volume.transport.stream import Stream
 from borealis_engine.volume.transport.wire_stream import WireStream
 
-Answer: TypeAlias = BlobStored | Published | ImageList
+type Answer = BlobStored | Published | ImageList
 
 
 class PagesHost(NodeLock, PagePeers, Protocol):

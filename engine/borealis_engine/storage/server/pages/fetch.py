@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable, Collection, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import Final, ParamSpec, Protocol, TypeVar
+from typing import Final, Protocol
 
 from borealis_engine.contract.volume import Member, MemberId, VolumeConfig
 from borealis_engine.storage.disk.blobs import BlobUpload
@@ -33,8 +33,6 @@ from borealis_engine.volume.transport.errors import NetError
 from borealis_engine.volume.transport.tasks import Tasks, watch_job
 
 log = logging.getLogger(__name__)
-P = ParamSpec("P")
-R = TypeVar("R")
 
 FETCHES: Final = 3  # blobs that are fetched concurrently
 AGAIN_S: Final = 10.0  # before a blob that no node gave is asked for again
@@ -241,7 +239,7 @@ class PageFetch:
     def _others(self, nodes: Iterable[Member]) -> list[Member]:
         return [node for node in nodes if node.id != self._shell.node.member]
 
-    async def _in_thread(self, work: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
+    async def _in_thread[**P, R](self, work: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
         return await asyncio.get_running_loop().run_in_executor(self._disk_thread, partial(work, *args, **kwargs))
 
     def _record_problem(self, what: str) -> None:

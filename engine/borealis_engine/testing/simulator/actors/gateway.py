@@ -145,7 +145,7 @@ class SimulatedGateway:
         self._connection = None
         self.relay.take_shipment(None)
 
-    def serve(self, asker: "SimulatedGateway", connection: LogConnection, start: Lsn) -> None:
+    def serve(self, asker: SimulatedGateway, connection: LogConnection, start: Lsn) -> None:
         """Answer another region's request for log, if this region is the primary.
 
         The answer is empty unless some storage node can serve all commits that preceded the connection's first request.

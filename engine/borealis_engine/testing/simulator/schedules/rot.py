@@ -6,14 +6,14 @@ that loses synced writes. At all times, some live member has an intact copy of e
 
 from collections.abc import Callable
 from random import Random
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_engine.testing.simulator.actors.disk import FOR_GOOD, DurablePart
 from borealis_engine.testing.simulator.actors.storage import SimulatedNode
 from borealis_engine.testing.simulator.schedules.scene import Scene
 from borealis_engine.volume.core.member.watermark import Watermark
 
-Fault: TypeAlias = Callable[[], None]
+type Fault = Callable[[], None]
 
 PLACE: Final = 400  # the maximum length of a corrupt log range, in bytes
 READABLE: Final = 3  # members that keep a readable image

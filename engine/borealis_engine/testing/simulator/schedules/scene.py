@@ -28,7 +28,7 @@ class Scene:
     keepers: list[SimulatedKeeper]  # of the instances, in their order; none if the schedule makes no images
     makers: list[SimulatedMaker]  # none if the schedule makes no images
     snapshots: SimulatedSnapshots
-    clone: Callable[[], "Scene"]  # makes another volume with the same data key, and returns its actors
+    clone: Callable[[], Scene]  # makes another volume with the same data key, and returns its actors
     setting: Setting
 
     @property

@@ -67,7 +67,7 @@ async def ask_pre_vote(connections: Connections, member: Member, question: PreVo
         async with asyncio.timeout(timeout), connections.conversation(member) as conversation:
             await conversation.send(question)
             return expect(await conversation.receive(timeout), PreVoteReply)
-    except (NetError, TimeoutError):
+    except NetError, TimeoutError:
         await asyncio.sleep(PAUSE_S)
         return None
 

@@ -40,5 +40,5 @@ class CpuPressure:
     def _running(self) -> int:
         try:
             return int(self._path.read_text().split()[3].partition("/")[0])
-        except (OSError, ValueError, IndexError):
+        except OSError, ValueError, IndexError:
             return 0

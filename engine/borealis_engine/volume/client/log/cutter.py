@@ -29,7 +29,7 @@ class RecordPiece:
         """Return the LSN after the last byte."""
         return Lsn(self.lsn + len(self.data))
 
-    def clipped(self, end: Lsn) -> "RecordPiece":
+    def clipped(self, end: Lsn) -> RecordPiece:
         """Return the part below `end`."""
         return self if self.end <= end else RecordPiece(lsn=self.lsn, data=self.data[: max(0, end - self.lsn)])
 
@@ -53,7 +53,7 @@ class Cutter:
         self._held = bytearray()  # bytes of the log from `start` or `passed` on, whichever is higher
         self._dropped = False  # bytes after `passed` were dropped; only `resume` ends this state
 
-    def resume(self) -> "Cutter":
+    def resume(self) -> Cutter:
         """Return a new `Cutter` that continues this one's output after a reconnect.
 
         The caller must supply it with the log from its `start` LSN on.

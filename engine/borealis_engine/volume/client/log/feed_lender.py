@@ -9,7 +9,7 @@ import asyncio
 import ctypes
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 from borealis_engine.contract.volume import Lsn, Member
 from borealis_engine.volume import fastpath
@@ -23,7 +23,7 @@ from borealis_engine.volume.transport.wire_transport import WireTransport
 
 LOOK_S: Final = 0.1  # seconds between checks of the library's progress; without any, Python takes over
 # Receives the positions; returns whether the library may continue
-Report: TypeAlias = Callable[[layout.FollowerState], bool]
+type Report = Callable[[layout.FollowerState], bool]
 
 
 class ReplicaStream(Protocol):

@@ -59,7 +59,7 @@ class LogFormat(Protocol):
         A scan for records can begin at each multiple of it. It divides `alignment` and `core.tail.ALIGN`.
         """
 
-    def with_alignment(self, alignment: int) -> "LogFormat":
+    def with_alignment(self, alignment: int) -> LogFormat:
         """Return this log format with a segment size of `alignment` bytes, as an existing volume's images record it."""
 
     def find_end(self, start: Lsn, tail: bytes, *, may_pad: bool = True) -> LogEnd | None:

@@ -9,7 +9,7 @@ import time
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from dataclasses import replace
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 from borealis_engine.contract.volume import Lsn, Member
 from borealis_engine.service.backoff import Backoff
@@ -23,7 +23,7 @@ from borealis_engine.volume.transport.errors import NetError, RequestRefused
 RETRY_S = 0.1
 FORGIVE_S = 10.0
 BEGINNING = Lsn(0)  # as the start of a feed: the first byte that the member holds
-Feeds: TypeAlias = AsyncGenerator[Feed, None]
+type Feeds = AsyncGenerator[Feed]
 
 
 class LogSource(Protocol):

@@ -77,7 +77,7 @@ class RecordStream:
         """
         return is_resting() and self._silence is not None
 
-    def fork(self) -> "RecordStream":
+    def fork(self) -> RecordStream:
         """Return a new stream of the same log, with an independent read position."""
         return RecordStream(self._source, self.log, history=self.history, durable=self.durable)
 
@@ -138,7 +138,7 @@ class RecordStream:
         if self._lender is not None:
             self._lender.report_now()
 
-    async def pieces(self, start: Lsn, lender: FeedLender | None = None) -> AsyncGenerator[RecordPiece, None]:
+    async def pieces(self, start: Lsn, lender: FeedLender | None = None) -> AsyncGenerator[RecordPiece]:
         """Yield the log from `start` on indefinitely, in pieces that end at record boundaries.
 
         An empty piece is a keepalive from the storage node. Raise LogGone if no node serves the requested log, and at
@@ -171,7 +171,7 @@ class RecordStream:
 
     async def _pieces_of(
         self, member: Member, cutter: Cutter, lender: FeedLender | None
-    ) -> AsyncGenerator[RecordPiece, None]:
+    ) -> AsyncGenerator[RecordPiece]:
         """Yield log from one storage node until it fails or stalls. Raise LogGone if it no longer retains the log.
 
         `cutter` holds the read position, and splits the log at record boundaries. With `lender`, the C fast path may
@@ -191,7 +191,7 @@ class RecordStream:
 
     async def _read_until_stalled(
         self, feeds: AsyncIterator[Feed], cutter: Cutter, lender: FeedLender | None
-    ) -> AsyncGenerator[RecordPiece, None]:
+    ) -> AsyncGenerator[RecordPiece]:
         """Yield log from one storage node, until it stalls at a durable LSN below the highest one known.
 
         Also stop when a record that was too long to buffer is complete, because the caller must then request it again.

@@ -9,7 +9,7 @@ import hashlib
 import logging
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from crc32c import crc32c
 
@@ -27,7 +27,6 @@ from borealis_engine.volume.proto.manifest import Piece
 from borealis_engine.volume.transport.errors import NetError, RequestRefused
 
 log = logging.getLogger(__name__)
-T = TypeVar("T")
 
 PATIENCE_S: Final = 10.0  # for which unreachable nodes are asked before a blob counts as unavailable
 PAUSE_S: Final = 0.1  # between two rounds, at first
@@ -100,7 +99,7 @@ class SpillReader:
                 hearing.note()
         return b"".join(parts)
 
-    async def _ask(self, blob: str, ask: Callable[[Member, Hearing], Awaitable[T]]) -> T:
+    async def _ask[T](self, blob: str, ask: Callable[[Member, Hearing], Awaitable[T]]) -> T:
         """Call `ask` for the storage nodes that have a copy of `blob`, and return the first valid response.
 
         Retry for PATIENCE_S seconds while an unresponsive node may have the blob.
@@ -122,7 +121,7 @@ class SpillReader:
                 raise BlobUnavailable(f"no storage node gives private blob {blob}: {reasons}")
             await backoff.wait()
 
-    async def _ask_round(
+    async def _ask_round[T](
         self, blob: str, ask: Callable[[Member, Hearing], Awaitable[T]], errors: dict[str, NetError]
     ) -> T | None:
         """Request a blob once from each node that has a copy. Failures are recorded in `errors`, by node name."""

@@ -9,7 +9,6 @@ nodes replace the missing part. Log of epochs that were pruned from the new hist
 """
 
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.volume.core.effects import ImageExtent
@@ -44,7 +43,7 @@ class Complete:
     """The catch-up is complete, and the node may answer `BeginEpoch`."""
 
 
-Step: TypeAlias = Committed | Trimmed | Entered | Logged | WantImage | WantImageLog | WantLog | Complete
+type Step = Committed | Trimmed | Entered | Logged | WantImage | WantImageLog | WantLog | Complete
 
 
 def claim(state: DurableState, *, known: tuple[Epoch, Lsn], image_here: bool) -> Position:

@@ -6,13 +6,12 @@ durable.
 """
 
 from collections.abc import Callable
-from typing import TypeAlias
 
 from borealis_engine.volume.core.effects import Persist
 from borealis_engine.volume.core.errors import Misuse
 from borealis_engine.volume.core.journal import DurableState, Logged, Record, apply
 
-Answer: TypeAlias = Callable[[], None]
+type Answer = Callable[[], None]
 
 
 class Pipeline:

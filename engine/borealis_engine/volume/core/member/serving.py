@@ -4,7 +4,6 @@ Only the permission is decided here; the node's I/O layer (`storage.server.shell
 """
 
 from collections.abc import Callable
-from typing import TypeAlias
 
 from borealis_engine.contract.volume import Epoch, Lsn, format_lsn
 from borealis_engine.volume.core import effects as fx
@@ -13,7 +12,7 @@ from borealis_engine.volume.core.journal import NOBODY, NOWHERE, DurableState
 from borealis_engine.volume.core.member.pipeline import Pipeline
 from borealis_engine.volume.core.member.watermark import Watermark
 
-Refuse: TypeAlias = Callable[[fx.Conn, m.Reason, str], None]
+type Refuse = Callable[[fx.Conn, m.Reason, str], None]
 
 
 class Serving:

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping, Sequence, Set
 from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import replace
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from borealis_manage.errors import NotExact, OperationFailed
 from borealis_manage.importing.postgres.archive import dump_all, find_programs
@@ -11,7 +11,7 @@ from borealis_manage.importing.postgres.servers import column, major_of
 from borealis_manage.restoring.postgres.toc import DumpedObject, read_toc
 from borealis_manage.undoing.postgres.past import PastDatabase
 
-ObjectKey: TypeAlias = tuple[int, int]  # the OIDs of a catalog and of an object in it
+type ObjectKey = tuple[int, int]  # the OIDs of a catalog and of an object in it
 CHECK_S: Final = 0.5
 _CATALOGS: Final = """
     select relname, exists (select from pg_attribute where attrelid = c.oid and attname = 'oid') from pg_class c

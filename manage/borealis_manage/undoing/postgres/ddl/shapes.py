@@ -62,7 +62,7 @@ class DefinedColumn(NamedTuple):
         """What changes with the type, but not with its name."""
         return self.type_oid, self.type.partition("(")[2]
 
-    def is_same(self, other: "DefinedColumn | None") -> bool:
+    def is_same(self, other: DefinedColumn | None) -> bool:
         """Return whether another description is of this column, with this type."""
         return other is not None and (other.number, other.typed) == (self.number, self.typed)
 

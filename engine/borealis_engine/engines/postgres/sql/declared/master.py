@@ -4,7 +4,7 @@ import hashlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
-from typing import Final, TypeAlias
+from typing import Final
 
 import psycopg
 from psycopg import sql
@@ -23,7 +23,7 @@ _REMEDIES: Final = {  # by SQLSTATE
     "55P03": "end the transaction that holds the lock",
 }
 
-Batch: TypeAlias = Sequence[tuple[object, ...]]
+type Batch = Sequence[tuple[object, ...]]
 
 
 def name_group(database: str, access: Access) -> str:
@@ -85,7 +85,7 @@ class MasterSession:
             raise SpecInvalid(f"{field}: PostgreSQL says: {error.diag.message_primary}{detail}; {remedy}") from None
 
     @asynccontextmanager
-    async def enter(self, database: str, field: str) -> AsyncIterator["MasterSession"]:
+    async def enter(self, database: str, field: str) -> AsyncIterator[MasterSession]:
         """Open another session in a user's database. Raise SpecInvalid if the connection fails.
 
         `field` is the spec field that error messages name as the cause.

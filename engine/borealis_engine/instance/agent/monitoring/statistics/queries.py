@@ -97,7 +97,7 @@ async def _fetch_within(session: MonitorSession, seconds: float) -> Sequence[Seq
             found = await session.fetch_series()
             if not expired.is_set():
                 return found
-        except (ServerDied, StatementFailed):
+        except ServerDied, StatementFailed:
             if not expired.is_set():
                 raise
         await watchdog  # a cancellation could hit the next statement of the agent's session

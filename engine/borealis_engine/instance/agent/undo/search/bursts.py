@@ -6,14 +6,14 @@ that is too early to one that is too late. A job that runs all day must not abso
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_engine.contract.transactions import NEAR_S, ChangeKind, TableChange
 from borealis_engine.instance.sql_engine.series import BATCH_ROWS, PAUSE_S, Commit, RowSeries
 
 ALIKE_ROWS: Final = 10  # the largest factor between the sizes of one job's transactions
 ALIKE_COUNTS: Final = 2  # the largest factor between the numbers of transactions that one job makes in two tables
-ChangeKey: TypeAlias = tuple[ChangeKind, str, str, str]
+type ChangeKey = tuple[ChangeKind, str, str, str]
 
 
 @dataclass(slots=True, kw_only=True, eq=False)

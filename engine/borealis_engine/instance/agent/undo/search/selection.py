@@ -4,7 +4,7 @@ import heapq
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import replace
-from typing import Final, Generic, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from borealis_engine.contract.transactions import (
     MOST_CHANGES,
@@ -20,7 +20,6 @@ from borealis_engine.instance.agent.undo.search.bursts import Burst, identify_ch
 
 ALL_CHANGES: Final = 5000  # in each list, because the result is returned through a pod's log
 _SEVERITY: Final = {kind: number for number, kind in enumerate(ChangeKind)}
-T = TypeVar("T")
 
 
 class _Rank(NamedTuple):
@@ -31,7 +30,7 @@ class _Rank(NamedTuple):
     order: int
 
 
-class _Selection(Generic[T]):
+class _Selection[T]:
     """A limited number of entries. The largest group loses entries first, so routine jobs displace no mistake."""
 
     def __init__(self, query: TransactionQuery) -> None:

@@ -4,7 +4,7 @@ import asyncio
 import io
 import tarfile
 from collections.abc import Coroutine, Iterable, Iterator, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from borealis_engine.instance.images.image_reader import Stretch, read_tree, visit_pages
 from borealis_engine.instance.images.initial_image import decrypt_image
@@ -13,8 +13,6 @@ from borealis_engine.instance.images.starting_image import InitialImage, Startin
 from borealis_engine.instance.images.tree.file_tree import FileTree
 from borealis_engine.instance.sql_engine.search import ScanTerms, StoredFiles
 from borealis_engine.volume.proto.pages import EXTENT
-
-T = TypeVar("T")
 
 
 class ArchivedFiles:
@@ -70,7 +68,7 @@ class PagedFiles:
         await visit_pages(self._tree, self._read, fill, lambda _: None, extents=[(path, start // EXTENT)])
         return bytes(content)
 
-    def _await(self, work: Coroutine[Any, Any, T]) -> T:
+    def _await[T](self, work: Coroutine[Any, Any, T]) -> T:
         return asyncio.run_coroutine_threadsafe(work, self._loop).result()
 
 

@@ -84,7 +84,7 @@ class SearchedVolume:
             raise FeedBroken("the cluster has failed over")
         return durable
 
-    async def read_batches(self, at: Lsn, start: SearchStart, stretch: LogStretch) -> AsyncGenerator[bytes, None]:
+    async def read_batches(self, at: Lsn, start: SearchStart, stretch: LogStretch) -> AsyncGenerator[bytes]:
         """Yield the log of a stretch from `at` on, for a scan that begins at the image `start`."""
         parts = list[bytes]()
         passed = at
@@ -99,7 +99,7 @@ class SearchedVolume:
                         passed = at
         yield b"".join(parts)
 
-    async def read_log(self, source: LogSource, start: Lsn, end: Lsn) -> AsyncGenerator[bytes, None]:
+    async def read_log(self, source: LogSource, start: Lsn, end: Lsn) -> AsyncGenerator[bytes]:
         """Yield the log between two LSNs, from this volume or its backup.
 
         Raise LogGone if that log is no longer retained, and FeedBroken if the source does not answer in time.

@@ -57,7 +57,7 @@ class PresentBranch:
             back *= 2
         yield starts[0]
 
-    async def read_log(self, start: SearchStart, at: Lsn, end: int, doing: str = "") -> AsyncGenerator[bytes, None]:
+    async def read_log(self, start: SearchStart, at: Lsn, end: int, doing: str = "") -> AsyncGenerator[bytes]:
         """Yield the log from `at` up to `end`, which follows the image `start`. `doing` names the step for progress."""
         stretch = replace(self.stretch, end=min(Lsn(end), self.stretch.end))
         done = 0

@@ -83,7 +83,7 @@ class SteppedLog:
 class PrivateServer:
     """Starts the server at the first stop, and starts it again if the log needs higher limits."""
 
-    _reports: AsyncGenerator[ReplayProgress, None]  # set once the server has started
+    _reports: AsyncGenerator[ReplayProgress]  # set once the server has started
 
     def __init__(self, branch: PresentBranch, engine: SqlEngine, setup: InstanceSetup, end: Lsn) -> None:
         """`end` is the last stop that there can be."""
