@@ -1,7 +1,7 @@
 # Every target sets up what it needs and is idempotent. `make help` lists them.
 SHELL := /bin/bash
-# The distribution's Python if it is new and complete enough: it is faster than a default build from source, as pyenv's.
-PYTHON ?= $(shell /usr/bin/python3 -c 'import ensurepip, tomllib' 2>/dev/null && echo /usr/bin/python3 || echo python3)
+# Unless PYTHON names an interpreter, tools/prepare chooses one.
+PYTHON ?=
 VENV ?= .venv
 BIN := $(VENV)/bin
 STAMP := $(VENV)/.installed
@@ -12,8 +12,8 @@ PG_MAJOR ?= 17
 SHIPPED = PG_BIN="$(or $(PG_BIN),$(CURDIR)/.programs/postgresql-$(PG_MAJOR)/bin)"
 # Without bytecode each of the tests' many Python processes would compile the project again.
 unexport PYTHONDONTWRITEBYTECODE
-# tools/prepare installs kind, kubectl and helm there, if the machine lacks them
-export PATH := $(PATH):$(CURDIR)/.programs/kubernetes/bin:$(CURDIR)/.programs/helm/bin
+# tools/prepare installs these programs, if the machine lacks them or has older ones
+export PATH := $(CURDIR)/.programs/gcc/commands:$(CURDIR)/.programs/java/bin:$(PATH):$(CURDIR)/.programs/kubernetes/bin:$(CURDIR)/.programs/helm/bin
 
 .DEFAULT_GOAL := help
 .PHONY: help setup runtime packages base-image check units static test test-long test-files test-arm64 tour tour-programs test-tables gate test-changed test-all test-nightly coverage test-programs server postgresql mysql programs guests suite background installcheck sim mutants growth demo soak bench images server-images release release-images release-image-names version kind kind-down site conda-image postgis-image mysql-image s3-image image-names docs screenshot manifest e2e clean
@@ -30,19 +30,19 @@ define install
 	tools/pins > $(VENV)/constraints.txt
 	$(BIN)/python -m tools.install '$(1)'
 endef
-$(STAMP): pyproject.toml constraints.txt $(NATIVE)
+$(STAMP): .python-version pyproject.toml constraints.txt $(NATIVE)
 	$(call install,.[dev])
 	@touch $@
 
 # Borealis without the tools of its developers, unless these are installed already
 runtime: $(or $(wildcard $(STAMP)),$(VENV)/.runtime)
-$(VENV)/.runtime: pyproject.toml constraints.txt $(NATIVE)
+$(VENV)/.runtime: .python-version pyproject.toml constraints.txt $(NATIVE)
 	$(call install,.)
 	@touch $@
 
 # Comes first, so that a user who is not root learns of all missing packages at once
 packages:
-	@PYTHON=$(if $(wildcard $(STAMP) $(VENV)/.runtime),$(BIN)/python,$(PYTHON)) tools/prepare packages $(PROGRAMS)
+	@PYTHON=$(PYTHON) tools/prepare packages $(PROGRAMS)
 
 check: setup  ## format, lint, types, contracts and fast tests
 	$(MAKE) --no-print-directory --jobs 2 static units

@@ -4,13 +4,24 @@ ARG BASE=debian:trixie-slim
 ARG ENGINE=borealis/engine:17-dev
 
 # The first steps are those of the other images, so docker has them in its cache.
+FROM $BASE AS toolchain
+ARG PIP_INDEX_URL
+ARG PIP_EXTRA_INDEX_URL
+WORKDIR /src
+COPY .python-version constraints.txt ./
+COPY tools/toolchain tools/conda_forge.py tools/
+COPY images/install-python images/monotonic_waits.c images/
+RUN images/install-python
+
 FROM $BASE AS python
-# Documentation, translations and Python's own tests are removed, also those of the base image.
+# Documentation and translations are removed, also those of the base image.
 RUN printf 'path-exclude=%s\n' '/usr/share/doc/*' '/usr/share/man/*' '/usr/share/locale/*' > /etc/dpkg/dpkg.cfg.d/slim \
  && apt-get update \
- && apt-get install -y --no-install-recommends python3 ca-certificates \
- && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /var/log/* /usr/lib/python3*/test /usr/lib/python3*/pydoc_data \
-    /usr/share/doc/* /usr/share/man/* /usr/share/locale/*
+ && apt-get install -y --no-install-recommends ca-certificates libedit2 libffi8 libsqlite3-0 netbase tzdata \
+ && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /var/log/* /usr/share/doc/* /usr/share/man/* /usr/share/locale/*
+COPY --from=toolchain /opt/python /opt/python
+COPY images/check_python.py /usr/local/bin/
+RUN ln -s /opt/python/bin/python3 /usr/local/bin/ && python3 /usr/local/bin/check_python.py
 
 FROM python AS wanted
 WORKDIR /src
@@ -20,9 +31,9 @@ RUN (python3 requirements.py local && printf '%s\n' sqlalchemy asyncpg) > requir
 FROM python AS dependencies
 ARG PIP_INDEX_URL
 ARG PIP_EXTRA_INDEX_URL
-RUN apt-get update && apt-get install -y --no-install-recommends python3-venv && rm -rf /var/lib/apt/lists/*
 COPY constraints.txt /src/
-RUN python3 -m venv --without-pip /opt/borealis && python3 -m venv /opt/build \
+COPY --from=toolchain /opt/build /opt/build
+RUN python3 -m venv --without-pip /opt/borealis \
  && /opt/build/bin/pip install --quiet --no-cache-dir --constraint /src/constraints.txt hatchling
 COPY --from=wanted /src/requirements.txt /src/
 RUN python3 -m venv --without-pip /opt/client \
@@ -39,9 +50,9 @@ RUN /opt/build/bin/pip wheel --quiet --no-deps --no-build-isolation --wheel-dir 
 # Java's files alone, so that a new engine image does not install them again. Its runtime also runs source files.
 FROM python AS java
 RUN mkdir -p /usr/share/man/man1 && apt-get update \
- && apt-get install -y --no-install-recommends default-jre-headless libpostgresql-jdbc-java \
- && rm -f /usr/lib/jvm/default-java/lib/server/classes_*.jsa && find -L /usr/lib/jvm -type l -delete \
- && mkdir /java && cp -rL /usr/lib/jvm/default-java /java/runtime && cp -L /usr/share/java/postgresql.jar /java/
+ && apt-get install -y --no-install-recommends openjdk-25-jre-headless libpostgresql-jdbc-java \
+ && rm -f /usr/lib/jvm/java-25-openjdk-*/lib/server/classes_*.jsa && find -L /usr/lib/jvm -type l -delete \
+ && mkdir /java && cp -rL /usr/lib/jvm/java-25-openjdk-* /java/runtime && cp -L /usr/share/java/postgresql.jar /java/
 
 FROM $ENGINE
 COPY --from=java /java /opt/java

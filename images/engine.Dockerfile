@@ -2,13 +2,24 @@
 # Build from the root of the project: docker build -f images/engine.Dockerfile .
 ARG BASE=debian:trixie-slim
 
+FROM $BASE AS toolchain
+ARG PIP_INDEX_URL
+ARG PIP_EXTRA_INDEX_URL
+WORKDIR /src
+COPY .python-version constraints.txt ./
+COPY tools/toolchain tools/conda_forge.py tools/
+COPY images/install-python images/monotonic_waits.c images/
+RUN images/install-python
+
 FROM $BASE AS python
-# Documentation, translations and Python's own tests are removed, also those of the base image.
+# Documentation and translations are removed, also those of the base image.
 RUN printf 'path-exclude=%s\n' '/usr/share/doc/*' '/usr/share/man/*' '/usr/share/locale/*' > /etc/dpkg/dpkg.cfg.d/slim \
  && apt-get update \
- && apt-get install -y --no-install-recommends python3 ca-certificates \
- && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /var/log/* /usr/lib/python3*/test /usr/lib/python3*/pydoc_data \
-    /usr/share/doc/* /usr/share/man/* /usr/share/locale/*
+ && apt-get install -y --no-install-recommends ca-certificates libedit2 libffi8 libsqlite3-0 netbase tzdata \
+ && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /var/log/* /usr/share/doc/* /usr/share/man/* /usr/share/locale/*
+COPY --from=toolchain /opt/python /opt/python
+COPY images/check_python.py /usr/local/bin/
+RUN ln -s /opt/python/bin/python3 /usr/local/bin/ && python3 /usr/local/bin/check_python.py
 
 FROM python AS wanted
 WORKDIR /src
@@ -18,9 +29,10 @@ RUN python3 requirements.py engine > requirements.txt
 FROM python AS dependencies
 ARG PIP_INDEX_URL
 ARG PIP_EXTRA_INDEX_URL
-RUN apt-get update && apt-get install -y --no-install-recommends binutils python3-venv && rm -rf /var/lib/apt/lists/*
+RUN apt-get update && apt-get install -y --no-install-recommends binutils && rm -rf /var/lib/apt/lists/*
 COPY constraints.txt /src/
-RUN python3 -m venv --without-pip /opt/borealis && python3 -m venv /opt/build \
+COPY --from=toolchain /opt/build /opt/build
+RUN python3 -m venv --without-pip /opt/borealis \
  && /opt/build/bin/pip install --quiet --no-cache-dir --constraint /src/constraints.txt hatchling
 COPY --from=wanted /src/requirements.txt /src/
 RUN /opt/build/bin/pip --python /opt/borealis/bin/python install --quiet --no-cache-dir \
@@ -36,13 +48,15 @@ COPY --from=python / /
 RUN groupadd --gid 10001 borealis && useradd --uid 10001 --gid 10001 --no-create-home --shell /usr/sbin/nologin borealis
 COPY --from=dependencies /opt/borealis /opt/borealis
 # JDBC sends names such as US/Eastern at login. From Debian 13 on, they are in a separate package.
-RUN apt-get update && apt-get install -y --no-install-recommends tzdata \
+RUN apt-get update \
  && { [ -e /usr/share/zoneinfo/US/Eastern ] || apt-get install -y --no-install-recommends tzdata-legacy; } \
  && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /var/log/*
 
 FROM dependencies AS project
-RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev libssl-dev libzstd-dev \
+RUN apt-get update && apt-get install -y --no-install-recommends libc6-dev libssl-dev libzstd-dev \
  && rm -rf /var/lib/apt/lists/*
+COPY --from=toolchain /opt/gcc /opt/gcc
+ENV CC=/opt/gcc/commands/cc
 WORKDIR /src
 COPY . .
 RUN /opt/build/bin/pip wheel --quiet --no-deps --no-build-isolation --wheel-dir /wheels . \

@@ -25,7 +25,7 @@ _NUMBERS = {
 def compile_only(header: str, folder: Path) -> subprocess.CompletedProcess[str]:
     """Have the compiler read a header as `layout.h`, and make nothing."""
     (folder / "layout.h").write_text(header)
-    command = ["cc", "-std=gnu11", "-fsyntax-only", f"-I{folder}", str(FOLDER / "group_commit.c")]
+    command = ["cc", "-std=gnu23", "-fsyntax-only", f"-I{folder}", str(FOLDER / "group_commit.c")]
     return subprocess.run(command, capture_output=True, text=True, check=False)
 
 

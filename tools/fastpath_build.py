@@ -26,7 +26,8 @@ LIBRARIES = {  # by the folder whose `build` compiles it
     "engine/borealis_engine/engines/mysql/plugin": "libborealis-mysql-plugin.so",
 }
 REMEDY = (
-    "Install the headers of the C library, OpenSSL and zstd (apt-get install libc6-dev libssl-dev libzstd-dev). "
+    "Install GCC 16 or later, and the headers of the C library, OpenSSL and zstd "
+    "(apt-get install libc6-dev libssl-dev libzstd-dev). "
     "If you need only the command, and not local mode, install with BOREALIS_NATIVE=off."
 )
 

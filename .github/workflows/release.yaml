@@ -36,7 +36,7 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version-file: .python-version
       - run: |
           make release REGISTRY="$REGISTRY" PLATFORM=linux/${{ matrix.architecture }}
           mv dist/borealis-* files

@@ -38,7 +38,7 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
       - uses: actions/setup-go@v6
         with:
-          go-version: stable
+          go-version-file: tools/kstatus/go.mod
           cache: false
       - run: .github/in-debian .ci/run "$SUITE"
         env:

@@ -15,8 +15,8 @@
 #include <unistd.h>
 
 #define NEXT(name) \
-  static __typeof__(&name) next; \
-  if (!next) next = (__typeof__(&name))dlsym(RTLD_NEXT, #name)
+  static typeof(&name) next; \
+  if (!next) next = (typeof(&name))dlsym(RTLD_NEXT, #name)
 #define NAME_SIZE 512
 
 static ssize_t flushed(ssize_t result) {

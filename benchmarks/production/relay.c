@@ -36,14 +36,14 @@ static void *carry(void *given) {
   const struct direction *way = given;
   struct piece *pieces = malloc(PIECES * sizeof *pieces);
   unsigned first = 0, end = 0;
-  for (int is_open = pieces != NULL; is_open || first != end;) {
+  for (int is_open = pieces != nullptr; is_open || first != end;) {
     struct piece *oldest = &pieces[first % PIECES], *next = &pieces[end % PIECES];
     long long left = first == end ? SECOND - 1 : oldest->due - now();
     struct pollfd input = {is_open && end - first < PIECES ? way->from : -1, POLLIN, 0};
     if (left <= 0) {
       if (send(way->to, oldest->data, (size_t)oldest->size, MSG_NOSIGNAL) != oldest->size) break;
       if (++first == end) first = end = 0; /* the same memory again */
-    } else if (ppoll(&input, 1, &(struct timespec){.tv_nsec = left}, NULL) > 0) {
+    } else if (ppoll(&input, 1, &(struct timespec){.tv_nsec = left}, nullptr) > 0) {
       next->due = now() + DELAY_NS;
       next->size = recv(way->from, next->data, PIECE_SIZE, 0);
       end += is_open = next->size > 0;
@@ -51,7 +51,7 @@ static void *carry(void *given) {
   }
   shutdown(way->to, SHUT_RDWR);
   free(pieces);
-  return NULL;
+  return nullptr;
 }
 
 static void *serve(void *given) {
@@ -63,13 +63,13 @@ static void *serve(void *given) {
   setsockopt(far, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
   if (recv(near, &target, sizeof target, MSG_WAITALL) == sizeof target &&
       ntohl(target.sin_addr.s_addr) >> 24 == IN_LOOPBACKNET && !connect(far, &target, sizeof target) &&
-      !pthread_create(&other, NULL, carry, &back)) {
+      !pthread_create(&other, nullptr, carry, &back)) {
     carry(&out);
-    pthread_join(other, NULL);
+    pthread_join(other, nullptr);
   }
   close(near);
   close(far);
-  return NULL;
+  return nullptr;
 }
 
 int main(void) {
@@ -79,7 +79,7 @@ int main(void) {
   setsockopt(listener, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
   if (!bind(listener, &address, sizeof address) && !listen(listener, SOMAXCONN)) {
     pthread_t thread;
-    for (long line; (line = accept(listener, NULL, NULL)) >= 0 && !pthread_create(&thread, NULL, serve, (void *)line);)
+    for (long line; (line = accept(listener, nullptr, nullptr)) >= 0 && !pthread_create(&thread, nullptr, serve, (void *)line);)
       pthread_detach(thread);
   }
   perror("relay");

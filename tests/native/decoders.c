@@ -20,7 +20,7 @@ int wire_receive(wire *w) {
 
 uint8_t *wire_bytes(wire *w, size_t *size) {
   *size = w->arrived - w->taken;
-  return w->copy ? w->copy + w->taken : NULL;
+  return w->copy ? w->copy + w->taken : nullptr;
 }
 
 void wire_take(wire *w, size_t size) {
@@ -50,7 +50,7 @@ int read_appends(const uint8_t *stream, int size, int step, const node_terms *te
   static node *n;
   wire w = {stream, size, step};
   int error;
-  if (n == NULL) n = node_new((double[]){1}, 1);
+  if (n == nullptr) n = node_new((double[]){1}, 1);
   node_lend(n, terms);
   do node_serve(n, &w, terms->conn, 1, 0, &error);
   while (!error && wire_receive(&w) == 1);

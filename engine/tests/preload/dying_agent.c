@@ -31,13 +31,13 @@ static ssize_t write_in_steps(int fd, const void *data, size_t size, off_t offse
 int main(int count, char **arguments) {
   last = arguments[count - 1];
   int shared = open(".cache/map", O_RDWR), listener = socket(AF_UNIX, SOCK_STREAM, 0);
-  struct map *map = mmap(NULL, lseek(shared, 0, SEEK_END), PROT_READ | PROT_WRITE, MAP_SHARED, shared, 0);
+  struct map *map = mmap(nullptr, lseek(shared, 0, SEEK_END), PROT_READ | PROT_WRITE, MAP_SHARED, shared, 0);
   struct sockaddr_un address = {.sun_family = AF_UNIX};
   memcpy(address.sun_path, map->page_socket, sizeof address.sun_path);
   assert(!bind(listener, (struct sockaddr *)&address, sizeof address) && !listen(listener, 1));
   assert(write(STDOUT_FILENO, "\n", 1) == 1);
   uint64_t question[3]; /* it begins with the inode */
-  assert(read(accept(listener, NULL, NULL), question, sizeof question) == sizeof question);
+  assert(read(accept(listener, nullptr, nullptr), question, sizeof question) == sizeof question);
   reach("asked");
   char page[PAGE];
   borealis_fill(map, question[0], open("0", O_RDWR), 0, 1, memset(page, 1, PAGE));

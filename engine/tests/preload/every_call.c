@@ -73,7 +73,7 @@ static void refuses(int fd) {
   int ends[2];
   assert(!pipe(ends));
   assert(sendfile64(ends[1], fd, &(off64_t){AT(36)}, HALF) == -1 && errno == EINVAL);
-  assert(splice(fd, &(off64_t){AT(36)}, ends[1], NULL, HALF, 0) == -1 && errno == EINVAL);
+  assert(splice(fd, &(off64_t){AT(36)}, ends[1], nullptr, HALF, 0) == -1 && errno == EINVAL);
   assert(!close(ends[0]) && !close(ends[1]));
 }
 
@@ -103,7 +103,7 @@ static void *work(void *number) {
   writes(own);
   refuses(own);
   removes(own, path);
-  return NULL;
+  return nullptr;
 }
 
 /* A socket that is not the clients' port works as without the library. test_handover.py covers that port. */
@@ -113,7 +113,7 @@ static void accepts(void) {
   assert(!bind(listener, (struct sockaddr *)&place, sizeof place) && !listen(listener, 1));
   assert(!connect(client, (struct sockaddr *)&place, sizeof place) && send(client, "x", 1, 0) == 1);
   char byte;
-  int served = accept(listener, NULL, NULL);
+  int served = accept(listener, nullptr, nullptr);
   assert(read(served, &byte, 1) == 1 && byte == 'x');
   assert(!close(served) && !close(client) && !close(listener));
 }
@@ -129,9 +129,9 @@ static int count_descriptors(void) {
 static int work_in_threads(long first) {
   pthread_t threads[THREADS];
   int before = count_descriptors();
-  for (long at = 1; at < THREADS; at++) assert(!pthread_create(&threads[at], NULL, work, (void *)(first + at)));
+  for (long at = 1; at < THREADS; at++) assert(!pthread_create(&threads[at], nullptr, work, (void *)(first + at)));
   work((void *)first);
-  for (int at = 1; at < THREADS; at++) assert(!pthread_join(threads[at], NULL));
+  for (int at = 1; at < THREADS; at++) assert(!pthread_join(threads[at], nullptr));
   assert(count_descriptors() == before);
   return 0;
 }

@@ -90,7 +90,7 @@ static uint64_t find_place(int fd, off_t offset) { return (uint64_t)(offset < 0 
 /* While the map is empty, a read goes straight to the file. Return whether it must be repeated because extents were added
    to the map since `phase`. In that case the descriptor's offset is restored. */
 static int is_outrun(uint64_t phase, int fd, off_t offset, ssize_t done) {
-  if (done <= 0 || get(&map->phase) == phase || !inspect(fd, NULL).lazy) return 0;
+  if (done <= 0 || get(&map->phase) == phase || !inspect(fd, nullptr).lazy) return 0;
   return offset != HERE || lseek(fd, -done, SEEK_CUR) >= 0;
 }
 
@@ -156,14 +156,14 @@ static ssize_t begin_read(int fd, const struct call *call, uint64_t start, size_
       ssize_t done = next arguments; \
       if (!is_outrun(phase, fd, offset, done)) return done; \
     } \
-    struct call call = inspect(fd, NULL); \
+    struct call call = inspect(fd, nullptr); \
     if (!call.lazy) return next arguments; \
     ssize_t done = begin_read(fd, &call, find_place(fd, offset), size, buffers); \
     if (done == FROM_FILE) done = next arguments; \
     end_call(); \
     return done; \
   }
-#define READ(...) READ_INTO(BUFFERS(NULL, 0), __VA_ARGS__) /* always from the file */
+#define READ(...) READ_INTO(BUFFERS(nullptr, 0), __VA_ARGS__) /* always from the file */
 ssize_t __read_chk(int, void *, size_t, size_t);
 ssize_t __pread_chk(int, void *, size_t, off_t, size_t);
 ssize_t __pread64_chk(int, void *, size_t, off64_t, size_t);
@@ -184,7 +184,7 @@ READ_INTO(BUFFERS(data, count), preadv64, (int fd, const struct iovec *data, int
 /* Handle a prefetch hint of the server. Return whether the agent fetches some of the pages, so that the kernel need not. */
 static int expect(int fd, uint64_t start, uint64_t end) {
   if (!has_map() || get(&map->phase) % 2) return 0;
-  struct call call = inspect(fd, NULL);
+  struct call call = inspect(fd, nullptr);
   if (!call.lazy) return 0;
   begin_call();
   int is_missing = expect_pages(call.info.st_ino, start, end);
@@ -205,7 +205,7 @@ ADVISE(posix_fadvise64, off64_t)
 #define WRITE(name, data_type, size_name, size_type, offset_type, size) \
   ssize_t name(int fd, data_type data, size_type size_name, offset_type offset) { \
     NEXT(name); \
-    struct call call = inspect(fd, NULL); \
+    struct call call = inspect(fd, nullptr); \
     uint64_t start = (uint64_t)offset; \
     if (admit(&call, fd, start, start + size)) return -1; \
     ssize_t done = count_whole(&call, start, next(fd, data, size_name, offset), size); \
@@ -230,7 +230,7 @@ static off64_t choose_allocated(const struct call *call, int fd, off64_t offset,
 #define FALLOCATE(name, offset_type) \
   int name(int fd, offset_type offset, offset_type size) { \
     NEXT(name); \
-    struct call call = inspect(fd, NULL); \
+    struct call call = inspect(fd, nullptr); \
     offset_type first = choose_allocated(&call, fd, offset, size); \
     if (first < offset) return ENOSPC; \
     int failed = next(fd, first, offset + size - first); \
@@ -243,7 +243,7 @@ FALLOCATE(posix_fallocate64, off64_t)
 /* Some modes zero existing data, which counts as a write. */
 int fallocate64(int fd, int mode, off64_t offset, off64_t size) {
   NEXT(fallocate64);
-  struct call call = inspect(fd, NULL);
+  struct call call = inspect(fd, nullptr);
   uint64_t start = (uint64_t)offset, end = start + (uint64_t)size;
   int zeros = mode & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE);
   off64_t first = mode & FALLOC_FL_PUNCH_HOLE ? offset : choose_allocated(&call, fd, offset, size);
@@ -287,8 +287,8 @@ static void note_new_end(const struct stat *file, uint64_t size) {
     if (!failed && call.known) note_new_end(&call.info, (uint64_t)size); \
     return failed; \
   }
-TRUNCATE(ftruncate, int, file, NULL, off_t)
-TRUNCATE(ftruncate64, int, file, NULL, off64_t)
+TRUNCATE(ftruncate, int, file, nullptr, off_t)
+TRUNCATE(ftruncate64, int, file, nullptr, off64_t)
 TRUNCATE(truncate, const char *, -1, file, off_t)
 TRUNCATE(truncate64, const char *, -1, file, off64_t)
 
@@ -321,7 +321,7 @@ static ssize_t count_whole_here(const struct call *call, int fd, ssize_t written
 #define WRITE_HERE(name, parameters, arguments, size) \
   ssize_t name parameters { \
     NEXT(name); \
-    struct call call = inspect(fd, NULL); \
+    struct call call = inspect(fd, nullptr); \
     uint64_t start = call.lazy ? find_written_place(&call, fd) : 0; \
     if (admit(&call, fd, start, start + size)) return -1; \
     ssize_t written = next arguments; \
@@ -343,7 +343,7 @@ static void advance(int fd, off64_t *offset, ssize_t done) {
 /* Emulated by a read and a write, so that neither range has to stay on the disk during a wait for the other. */
 ssize_t copy_file_range(int from, off64_t *from_offset, int to, off64_t *to_offset, size_t size, unsigned flags) {
   NEXT(copy_file_range);
-  if (!size || !inspect(from, NULL).known || !inspect(to, NULL).known) return next(from, from_offset, to, to_offset, size, flags);
+  if (!size || !inspect(from, nullptr).known || !inspect(to, nullptr).known) return next(from, from_offset, to, to_offset, size, flags);
   if (size > LONGEST_COPY) size = LONGEST_COPY;
   void *data = malloc(size);
   if (!data) return -1;
@@ -359,7 +359,7 @@ ssize_t copy_file_range(int from, off64_t *from_offset, int to, off64_t *to_offs
 
 /* sendfile and splice fail with EINVAL on files, as on some file systems. A server then falls back to read and write. */
 static int refuse_files(int from, int to) {
-  int is_refused = inspect(from, NULL).known || inspect(to, NULL).known;
+  int is_refused = inspect(from, nullptr).known || inspect(to, nullptr).known;
   if (is_refused) errno = EINVAL;
   return is_refused;
 }
@@ -377,7 +377,7 @@ ssize_t splice(int from, off64_t *from_offset, int to, off64_t *to_offset, size_
 /* --- new files: one may have the inode, and even the path, of a file that was deleted. A server opens files that exist
    with O_CREAT, too; those are not empty. With O_TRUNC they are truncated here, where their pages are claimed for it. */
 static int finish_open(int fd, int truncates) {
-  struct call call = inspect(fd, NULL);
+  struct call call = inspect(fd, nullptr);
   if (truncates && call.known && call.info.st_size && ftruncate64(fd, 0)) {
     int cause = errno;
     close(fd);

@@ -26,16 +26,16 @@ static int exists(const char *path) {
 /* Return the path in the data directory of the entry `name` of a folder, or NULL unless a table could have that file.
    The result points into `buffer`. */
 static char *find_table_file(const char *folder, const char *name, char buffer[PATH_MAX]) {
-  if (!realpath(folder, buffer) || strlen(buffer) + strlen(name) + 2 > PATH_MAX) return NULL;
+  if (!realpath(folder, buffer) || strlen(buffer) + strlen(name) + 2 > PATH_MAX) return nullptr;
   strcat(strcat(buffer, "/"), name);
   size_t start = strlen(map->data);
-  return !strncmp(buffer, map->data, start) && matches(map->table_files, buffer + start) ? buffer + start : NULL;
+  return !strncmp(buffer, map->data, start) && matches(map->table_files, buffer + start) ? buffer + start : nullptr;
 }
 
 static char *resolve(const char *path, char buffer[PATH_MAX]) {
   const char *slash = strrchr(path, '/');
   if (!slash) return find_table_file(".", path, buffer);
-  if (slash - path >= PATH_MAX) return NULL;
+  if (slash - path >= PATH_MAX) return nullptr;
   return find_table_file(strndupa(path, (size_t)(slash - path) + 1), slash + 1, buffer);
 }
 
@@ -65,7 +65,7 @@ int provide_file(const char *path) {
   if (!path || !defers()) return 0;
   int before = errno;
   char buffer[PATH_MAX];
-  const char *inside = exists(path) ? NULL : resolve(path, buffer);
+  const char *inside = exists(path) ? nullptr : resolve(path, buffer);
   return conclude(!inside || ask_once(inside), before);
 }
 
@@ -74,7 +74,7 @@ int prepare_deletion(const char *path) {
   if (!defers()) return 0;
   int before = errno;
   char buffer[PATH_MAX];
-  const char *inside = exists(path) ? resolve(path, buffer) : NULL;
+  const char *inside = exists(path) ? resolve(path, buffer) : nullptr;
   return conclude(!inside || ask("delete", inside), before);
 }
 
@@ -83,14 +83,14 @@ static int provide_folder(const char *path) {
   int before = errno;
   char buffer[PATH_MAX];
   char *inside = find_table_file(path, "1", buffer);
-  char *slash = inside ? strrchr(inside, '/') : NULL;
+  char *slash = inside ? strrchr(inside, '/') : nullptr;
   if (slash) *slash = 0;
   return conclude(!slash || ask("list", inside), before);
 }
 
 DIR *opendir(const char *path) {
   NEXT(opendir);
-  return provide_folder(path) ? NULL : next(path);
+  return provide_folder(path) ? nullptr : next(path);
 }
 
 int access(const char *path, int mode) {
@@ -111,7 +111,7 @@ int rename(const char *from, const char *to) {
 /* Programs that were built for a glibc before 2.33 call the second form, which `dlsym` no longer finds. */
 #define STAT(name, old_name, type, at, flags) \
   int name(const char *path, struct type *info) { return provide_file(path) ? -1 : at(AT_FDCWD, path, info, flags); } \
-  int old_name(int version __attribute__((unused)), const char *path, struct type *info) { return name(path, info); }
+  int old_name(int version [[maybe_unused]], const char *path, struct type *info) { return name(path, info); }
 STAT(stat, __xstat, stat, fstatat, 0)
 STAT(lstat, __lxstat, stat, fstatat, AT_SYMLINK_NOFOLLOW)
 STAT(stat64, __xstat64, stat64, fstatat64, 0)

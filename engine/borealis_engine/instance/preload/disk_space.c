@@ -29,7 +29,7 @@ struct request {
   uint64_t inode, size, reason;
 };
 
-static __thread int insists;
+static thread_local int insists;
 
 void borealis_insist(int on) { insists = on; }
 
@@ -96,8 +96,8 @@ static int is_time_for_notice(void) {
 
 /* Beyond the spill limit, a statement that keeps enlarging files fails. Those that add a few pages do not. */
 static int is_beyond_limit(int fd, const struct stat *file, uint64_t growth) {
-  static __thread uint64_t grown;
-  static __thread int64_t refused_until;
+  static thread_local uint64_t grown;
+  static thread_local int64_t refused_until;
   uint64_t refusal = get(&map->refusal);
   if (refusal == REFUSES_NOTHING) {
     grown = 0;
@@ -117,8 +117,8 @@ static int is_beyond_limit(int fd, const struct stat *file, uint64_t growth) {
 /* Return whether a write may use the top eighth of the reserve. A session that only frees a few buffers would otherwise
    wait behind a bulk load for each of them, and so would one that is just connecting. */
 static int is_light(uint64_t size, uint64_t free) {
-  static __thread int64_t second;
-  static __thread uint64_t written;
+  static thread_local int64_t second;
+  static thread_local uint64_t written;
   int64_t now = read_clock() / 1000000000;
   if (now != second) written = 0;
   second = now;

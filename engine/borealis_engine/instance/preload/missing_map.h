@@ -93,7 +93,7 @@ static inline uint64_t get(const uint64_t *word) { return __atomic_load_n(word, 
 static inline void put(uint64_t *word, uint64_t value) { __atomic_store_n(word, value, __ATOMIC_SEQ_CST); }
 static inline uint64_t take(uint64_t *word) { return __atomic_exchange_n(word, 0, __ATOMIC_SEQ_CST); }
 static inline void drop_bits(uint64_t *word, uint64_t bits) { __atomic_fetch_and(word, ~bits, __ATOMIC_SEQ_CST); }
-static inline void nap(void) { nanosleep(&(struct timespec){.tv_nsec = 20000}, NULL); }
+static inline void nap(void) { nanosleep(&(struct timespec){.tv_nsec = 20000}, nullptr); }
 static inline int is_dead(uint64_t pid) { return kill((pid_t)pid, 0) && errno == ESRCH; }
 
 static inline void add_bits(uint64_t *word, uint64_t bits) {
@@ -119,7 +119,7 @@ static inline struct extent *find_extent(struct map *map, uint64_t inode, uint64
     if (extent->inode == inode && extent->number == number) return extent;
     place = get(&extent->next);
   }
-  return NULL;
+  return nullptr;
 }
 
 /* Return whether an extent is omitted, and set `listed` to it or to NULL. The count is read before and after the search,

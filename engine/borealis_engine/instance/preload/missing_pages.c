@@ -25,8 +25,8 @@ __attribute__((constructor)) static void make_key(void) {
 
 /* Return the connection of this thread, or -1. Children must not share that of their parent. */
 static int connect_agent(int anew) {
-  static __thread int line = -1;
-  static __thread pid_t owner;
+  static thread_local int line = -1;
+  static thread_local pid_t owner;
   if (line >= 0 && owner == getpid() && !anew) return line;
   if (line >= 0) close(line);
   line = connect_to(map->page_socket);
@@ -94,7 +94,7 @@ static enum state check_pages(uint64_t inode, uint64_t first, uint64_t last) {
 
 #define FULL_NS 1000000000LL /* for which a thread does not ask again for pages to be stored on a full disk */
 #define BYPASS_PAGES 128     /* at most, in one request */
-static __thread int64_t full_until;
+static thread_local int64_t full_until;
 
 int is_disk_full(void) { return full_until && read_clock() < full_until; }
 
@@ -117,7 +117,7 @@ static int wait_outside(const struct question *question, void *content) {
 /* Wait until the state of the pages may have changed. Return -1 with errno EIO if they cannot be fetched. */
 static int await_change(enum state state, uint64_t inode, uint64_t first, uint64_t last) {
   struct question question = ask_for(inode, first, last, state == OMITTED ? LIST : FETCH);
-  return wait_outside(state == BUSY ? NULL : &question, NULL) ? -1 : 0;
+  return wait_outside(state == BUSY ? nullptr : &question, nullptr) ? -1 : 0;
 }
 
 /* The agent's copy of an absent page is always current, so it can be returned without going through the file. */
@@ -138,7 +138,7 @@ ssize_t read_absent(uint64_t inode, uint64_t start, size_t size, void *data) {
     uint64_t last = first + 1;
     while (last < first + most && check_pages(inode, last, last + 1) == ABSENT) last++;
     struct question question = ask_for(inode, first, last, BYPASS);
-    int answer = wait_outside(state == BUSY ? NULL : &question, data);
+    int answer = wait_outside(state == BUSY ? nullptr : &question, data);
     if (answer == CONTENT) return (ssize_t)((last - first) * PAGE);
     if (answer) return -1;
   }

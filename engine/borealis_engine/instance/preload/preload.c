@@ -31,10 +31,10 @@ int find_path(int fd, char path[PATH_MAX]) {
 void *map_table(const char *variable, const char *magic) {
   const char *file = getenv(variable);
   struct stat info;
-  if (!file) return NULL;
+  if (!file) return nullptr;
   int fd = (int)syscall(SYS_openat, AT_FDCWD, file, O_RDWR | O_CLOEXEC);
   if (fd < 0 || fstat(fd, &info)) die(strerror(errno));
-  void *found = mmap(NULL, (size_t)info.st_size, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+  void *found = mmap(nullptr, (size_t)info.st_size, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
   if (found == MAP_FAILED) die(strerror(errno));
   close(fd);
   if (memcmp(found, magic, 16)) die("a table has another layout");

@@ -17,8 +17,8 @@
 
 /* Declare `next` as the next definition of a function: libc's, or that of another preloaded library. */
 #define NEXT(name) \
-  static __typeof__(&name) next; \
-  if (!next) next = (__typeof__(&name))dlsym(RTLD_NEXT, #name)
+  static typeof(&name) next; \
+  if (!next) next = (typeof(&name))dlsym(RTLD_NEXT, #name)
 
 /* Declare `mode` in a wrapper of `open`. The caller has passed it behind `flags` only if a file may be created. */
 #define TAKE_MODE(mode, flags) \
@@ -42,6 +42,6 @@ static inline int64_t read_clock(void) {
 void *map_table(const char *variable, const char *magic);
 /* Find the path of an open file. Return -1, and an empty path, if that fails. */
 int find_path(int fd, char path[PATH_MAX]);
-void die(const char *reason) __attribute__((noreturn));
+[[noreturn]] void die(const char *reason);
 #pragma GCC visibility pop
 #endif

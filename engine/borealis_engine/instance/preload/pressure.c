@@ -29,8 +29,8 @@ static const struct {
     [AFTER_TRANSACTION] = {QUANTUM, 5000 * MS},
 };
 
-static __thread uint64_t debt; /* bytes */
-static __thread int64_t turn;  /* when the next quantum of it is paid; 0 if the thread has taken no turn */
+static thread_local uint64_t debt; /* bytes */
+static thread_local int64_t turn;  /* when the next quantum of it is paid; 0 if the thread has taken no turn */
 
 __attribute__((constructor)) static void map_pressure(void) { pressure = map_table("BOREALIS_PRESSURE", MAGIC); }
 
@@ -68,7 +68,7 @@ void pause_for_log(enum pause where, int (*is_interrupted)(void)) {
       debt -= QUANTUM;
       turn = 0;
     } else {
-      nanosleep(&(struct timespec){.tv_nsec = turn - now < STEP_NS ? turn - now : STEP_NS}, NULL);
+      nanosleep(&(struct timespec){.tv_nsec = turn - now < STEP_NS ? turn - now : STEP_NS}, nullptr);
       __atomic_fetch_add(&pressure->waited_ns, (uint64_t)(read_clock() - now), __ATOMIC_RELAXED);
     }
   }

@@ -292,7 +292,7 @@ static long punch(struct map *map, struct extent *extent, int fd) {
     uint64_t *bits = extent->bits + word;
     uint64_t pages = get(bits + LEAVING * WORDS) & get(bits + PRESENT * WORDS);
     pages &= ~get(bits + WRITTEN * WORDS) & ~get(bits + USED * WORDS);
-    long error = each_run(pages, extent->number * EXTENT_PAGES + word * 64, fd, punch_run, NULL);
+    long error = each_run(pages, extent->number * EXTENT_PAGES + word * 64, fd, punch_run, nullptr);
     /* After an error some may be holes, so all of them have to be fetched again. */
     __atomic_fetch_add(&map->missing, __builtin_popcountll(pages), __ATOMIC_SEQ_CST);
     drop_bits(bits + PRESENT * WORDS, pages);
@@ -311,9 +311,9 @@ static void mark_leaving(struct map *map, const struct pages *pages, uint64_t ma
 
 /* Return an extent if it could be omitted at this moment, or NULL. */
 static struct extent *find_vacant(struct map *map, const struct pages *pages) {
-  struct extent *extent = pages->number ? find_extent(map, pages->inode, pages->number) : NULL;
+  struct extent *extent = pages->number ? find_extent(map, pages->inode, pages->number) : nullptr;
   for (uint64_t word = 0; extent && word < WORDS; word++)
-    if (get(&extent->bits[CLAIMED * WORDS + word])) return NULL;
+    if (get(&extent->bits[CLAIMED * WORDS + word])) return nullptr;
   return extent;
 }
 
@@ -328,7 +328,7 @@ static void omit_vacant(struct map *map, const struct pages *wanted, uint64_t co
   for (uint64_t at = 0; at < count; at++) {
     struct extent *extent = find_vacant(map, &wanted[at]);
     if (extent) mark_all_leaving(extent, ~0ULL);
-    has_marked |= extent != NULL;
+    has_marked |= extent != nullptr;
   }
   int have_calls_ended = has_marked && !await_calls(map);
   pthread_mutex_lock(&listing);

@@ -23,25 +23,25 @@ int has_map(void) {
   if (!initialized) {
     initialized = 1;
     struct map *head = map_table("BOREALIS_MISSING_PAGES", MISSING_MAGIC);
-    struct map *whole = head ? mremap(head, sizeof *head, head->length, MREMAP_MAYMOVE) : NULL;
+    struct map *whole = head ? mremap(head, sizeof *head, head->length, MREMAP_MAYMOVE) : nullptr;
     if (whole == MAP_FAILED) die(strerror(errno));
     if (whole) __atomic_fetch_add(&whole->users, 1, __ATOMIC_RELAXED);
     map = whole;
   }
-  return map != NULL;
+  return map != nullptr;
 }
 
-static __thread struct process *self;        /* NULL until the first call of this thread */
-static __thread volatile sig_atomic_t depth; /* a signal handler may interrupt a call with another one */
+static thread_local struct process *self;        /* NULL until the first call of this thread */
+static thread_local volatile sig_atomic_t depth; /* a signal handler may interrupt a call with another one */
 
 static void forget_parent(void) {
-  self = NULL;
+  self = nullptr;
   depth = 0;
 }
 
 /* The linker only warns if it cannot load a library, and the server would then read holes. So the agent checks `users`. */
 __attribute__((constructor)) static void register_process(void) {
-  if (has_map() && pthread_atfork(NULL, NULL, forget_parent)) die("out of memory");
+  if (has_map() && pthread_atfork(nullptr, nullptr, forget_parent)) die("out of memory");
 }
 
 static struct process *find_entry(void) {
@@ -57,7 +57,7 @@ static struct process *find_entry(void) {
 }
 
 void begin_call(void) {
-  static __thread uint64_t calls;
+  static thread_local uint64_t calls;
   if (!self) self = find_entry();
   depth++;
   if (!get(&self->call)) put(&self->call, ++calls); /* the agent sees this call, or this call sees the agent's marks */

@@ -30,7 +30,7 @@ int notes_wanted(void) {
     table = map_table("BOREALIS_WRITE_NOTES", MAGIC);
     if (table) __atomic_fetch_add(&table->users, 1, __ATOMIC_RELAXED);
   }
-  return table != NULL;
+  return table != nullptr;
 }
 
 static void mark(ino_t inode, uint64_t extent, unsigned first, unsigned last) { /* the pages [first, last] */

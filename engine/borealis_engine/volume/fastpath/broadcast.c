@@ -29,8 +29,8 @@ static payload make_payload(uint8_t version, uint8_t type, const void *data, siz
 
 /* Under the compressor's lock: return the compressed form, or the plain one unless that saves an eighth. */
 static payload compress_payload(payload plain) {
-  if (compressor.context == NULL) compressor.context = ZSTD_createCCtx();
-  if (compressor.context == NULL) return plain;
+  if (compressor.context == nullptr) compressor.context = ZSTD_createCCtx();
+  if (compressor.context == nullptr) return plain;
   ZSTD_CCtx_setParameter(compressor.context, ZSTD_c_compressionLevel, LEVEL);
   ZSTD_CCtx_setParameter(compressor.context, ZSTD_c_checksumFlag, 1); /* the frame's own covers only compressed bytes */
   size_t size = ZSTD_compress2(compressor.context, compressor.out, plain.size / 8 * 7, plain.data, plain.size);

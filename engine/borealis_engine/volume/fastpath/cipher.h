@@ -12,7 +12,7 @@ static inline int seek_cipher(EVP_CIPHER_CTX *cipher, uint64_t lsn) {
   uint8_t counter[BLOCK] = {0}, skipped[BLOCK] = {0};
   int done;
   put64(counter + BLOCK - 8, lsn / BLOCK);
-  return EVP_EncryptInit_ex(cipher, NULL, NULL, NULL, counter) == 1 &&
+  return EVP_EncryptInit_ex(cipher, nullptr, nullptr, nullptr, counter) == 1 &&
          EVP_EncryptUpdate(cipher, skipped, &done, skipped, (int)(lsn % BLOCK)) == 1;
 }
 

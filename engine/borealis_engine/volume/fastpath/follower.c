@@ -154,7 +154,7 @@ static void *serve(void *given) {
     eventfd_write(f->notify_fd, 1);
   }
   pthread_mutex_unlock(&f->lock);
-  return NULL;
+  return nullptr;
 }
 
 static void release(follower *f) {
@@ -167,14 +167,14 @@ static void release(follower *f) {
 
 follower *follower_new(int *notify_fd) {
   follower *f = calloc(1, sizeof *f);
-  if (f == NULL) return NULL;
-  pthread_mutex_init(&f->lock, NULL);
+  if (f == nullptr) return nullptr;
+  pthread_mutex_init(&f->lock, nullptr);
   f->wakeup_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
   f->notify_fd = *notify_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
   f->cipher = EVP_CIPHER_CTX_new();
-  if (f->wakeup_fd >= 0 && f->notify_fd >= 0 && f->cipher && pthread_create(&f->thread, NULL, serve, f) == 0) return f;
+  if (f->wakeup_fd >= 0 && f->notify_fd >= 0 && f->cipher && pthread_create(&f->thread, nullptr, serve, f) == 0) return f;
   release(f);
-  return NULL;
+  return nullptr;
 }
 
 void follower_free(follower *f) {
@@ -182,14 +182,14 @@ void follower_free(follower *f) {
   f->ended = 1, f->lent = 0;
   pthread_mutex_unlock(&f->lock);
   eventfd_write(f->wakeup_fd, 1);
-  pthread_join(f->thread, NULL);
+  pthread_join(f->thread, nullptr);
   release(f);
 }
 
 int follower_lend(follower *f, const follower_state *state, const uint8_t *key) {
   assert(state->first == state->passed && state->scanned - state->first <= FOLLOWER_LOG && !state->unsent_size && !state->rest_size);
   /* The thread uses the cipher only while it is lent. */
-  if (key && (EVP_EncryptInit_ex(f->cipher, EVP_aes_256_ctr(), NULL, key, NULL) != 1 || !seek_cipher(f->cipher, state->scanned)))
+  if (key && (EVP_EncryptInit_ex(f->cipher, EVP_aes_256_ctr(), nullptr, key, nullptr) != 1 || !seek_cipher(f->cipher, state->scanned)))
     return 0;
   pthread_mutex_lock(&f->lock);
   assert(!f->lent);
@@ -197,7 +197,7 @@ int follower_lend(follower *f, const follower_state *state, const uint8_t *key) 
   memcpy(f->log, state->log, state->scanned - state->first);
   f->has_more = 1;
   f->at.log = f->log, f->at.unsent = f->outbox, f->at.rest = f->inbox, f->at.result = 1;
-  f->encrypted = key != NULL, f->lent = 1;
+  f->encrypted = key != nullptr, f->lent = 1;
   pthread_mutex_unlock(&f->lock);
   eventfd_write(f->wakeup_fd, 1);
   return 1;

@@ -386,7 +386,7 @@ static void await(leader *l, struct pollfd *fds, double until) {
     if (muted >> i & 1) fds[i].events &= ~POLLIN;
   struct timespec span = to_timespec(later(0, until - now));
   pthread_mutex_unlock(&l->lock);
-  ppoll(fds, POLLS, &span, NULL);
+  ppoll(fds, POLLS, &span, nullptr);
   for (int i = 0; i < LEADER_PEERS; i++) fds[i].events |= POLLIN;
   if (muted) poll(fds, LEADER_PEERS, 0);
   uint64_t wakeups;
@@ -439,24 +439,24 @@ static void *serve(void *given) {
     if (l->lent && at->lend_sequence == sequence) handle_events(l, fds);
   }
   pthread_mutex_unlock(&l->lock);
-  return NULL;
+  return nullptr;
 }
 
 leader *leader_new(int notify_fd, const double *bounds, int count, const uint8_t *key) {
-  leader *l = count < LEADER_BUCKETS ? calloc(1, sizeof *l) : NULL;
-  if (l == NULL) return NULL;
+  leader *l = count < LEADER_BUCKETS ? calloc(1, sizeof *l) : nullptr;
+  if (l == nullptr) return nullptr;
   memcpy(l->bounds, bounds, (size_t)count * sizeof *bounds);
   l->buckets = count, l->notify_fd = notify_fd;
   l->wakeup_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-  pthread_mutex_init(&l->lock, NULL);
-  pthread_cond_init(&l->change, NULL);
+  pthread_mutex_init(&l->lock, nullptr);
+  pthread_cond_init(&l->change, nullptr);
   if (key) l->cipher = EVP_CIPHER_CTX_new();
-  int keyed = !key || (l->cipher && EVP_EncryptInit_ex(l->cipher, EVP_aes_256_ctr(), NULL, key, NULL) == 1);
-  if (keyed && l->wakeup_fd >= 0 && pthread_create(&l->thread, NULL, serve, l) == 0) return l;
+  int keyed = !key || (l->cipher && EVP_EncryptInit_ex(l->cipher, EVP_aes_256_ctr(), nullptr, key, nullptr) == 1);
+  if (keyed && l->wakeup_fd >= 0 && pthread_create(&l->thread, nullptr, serve, l) == 0) return l;
   if (l->wakeup_fd >= 0) close(l->wakeup_fd);
   EVP_CIPHER_CTX_free(l->cipher);
   free(l);
-  return NULL;
+  return nullptr;
 }
 
 void leader_free(leader *l) {
@@ -465,7 +465,7 @@ void leader_free(leader *l) {
   pthread_cond_signal(&l->change);
   pthread_mutex_unlock(&l->lock);
   notify(l->wakeup_fd);
-  pthread_join(l->thread, NULL);
+  pthread_join(l->thread, nullptr);
   close(l->wakeup_fd);
   EVP_CIPHER_CTX_free(l->cipher);
   free(l);

@@ -51,10 +51,10 @@ struct node {
 };
 
 node *node_new(const double *bounds, int count) {
-  node *n = count < NODE_BUCKETS ? calloc(1, sizeof *n) : NULL;
-  if (n == NULL) return NULL;
-  pthread_mutex_init(&n->lock, NULL);
-  pthread_cond_init(&n->released, NULL);
+  node *n = count < NODE_BUCKETS ? calloc(1, sizeof *n) : nullptr;
+  if (n == nullptr) return nullptr;
+  pthread_mutex_init(&n->lock, nullptr);
+  pthread_cond_init(&n->released, nullptr);
   memcpy(n->bounds, bounds, (size_t)count * sizeof *bounds);
   n->buckets = count;
   return n;
@@ -72,7 +72,7 @@ void node_lend(node *n, const node_terms *terms) {
   pthread_mutex_lock(&n->lock);
   assert(!n->lent && (!terms || n->write == IDLE)); /* Python takes it back first, and finishes what was unfinished */
   if (terms) n->at = *terms;
-  n->lent = terms != NULL;
+  n->lent = terms != nullptr;
   n->is_held = 0;
   pthread_mutex_unlock(&n->lock);
   pthread_cond_broadcast(&n->released);
@@ -139,7 +139,7 @@ static size_t unpack(node *n, uint8_t *log, const uint8_t *frame, size_t frame_s
   }
   unsigned long long length = ZSTD_getFrameContentSize(data, size);
   if (length > JOURNAL_PIECE || ZSTD_findFrameCompressedSize(data, size) != size) return 0;
-  if (n->decompressor == NULL) n->decompressor = ZSTD_createDCtx();
+  if (n->decompressor == nullptr) n->decompressor = ZSTD_createDCtx();
   return n->decompressor && ZSTD_decompressDCtx(n->decompressor, log, length, data, size) == length ? length : 0;
 }
 
@@ -243,7 +243,7 @@ static void finish(node *n, double took) {
   done->appends += g->appends, done->bytes += g->size;
   done->durable = g->durable, done->beat = g->beat, done->heard_at = g->heard_at;
   done->file_end = g->file_end, done->batch = g->batch;
-  tail_extend(at->tail, 0, NULL, 0, at->durable);
+  tail_extend(at->tail, 0, nullptr, 0, at->durable);
   n->write = IDLE;
 }
 
@@ -254,8 +254,8 @@ static int acknowledge(wire *w, const node_terms *at, uint64_t beat, int wait_ms
   put64(ack + ACK_FLUSH, at->flush);
   put64(ack + ACK_BEAT, beat);
   ack[ACK_FEEDING] = at->feeding;
-  frame_seal(ack, sizeof ack, NULL, 0);
-  return wire_send(w, ack, sizeof ack, NULL, 0, MSG_DONTWAIT, wait_ms);
+  frame_seal(ack, sizeof ack, nullptr, 0);
+  return wire_send(w, ack, sizeof ack, nullptr, 0, MSG_DONTWAIT, wait_ms);
 }
 
 /* Write the group, and ack it unless the node was taken back meanwhile: 0 to continue, or what node_serve returns. */
@@ -288,7 +288,7 @@ static int take_announcement(node *n, wire *w, uint64_t conn, const uint8_t *dat
   if (durable) {
     n->done.announced = n->at.durable = durable;
     if (beat) n->done.heartbeat_at = clock_of(&n->at, monotonic());
-    tail_extend(n->at.tail, 0, NULL, 0, durable);
+    tail_extend(n->at.tail, 0, nullptr, 0, durable);
     wire_take(w, APPEND_HEAD);
   }
   node_terms at = n->at;

@@ -28,11 +28,11 @@ struct faults {
 
 faults *faults_new(page_terms *terms) {
   faults *f = calloc(1, sizeof *f);
-  if (f == NULL) return NULL;
+  if (f == nullptr) return nullptr;
   f->terms = terms, f->epoll_fd = epoll_create1(EPOLL_CLOEXEC), f->ended_fd = eventfd(0, EFD_CLOEXEC);
   if (!epoll_ctl(f->epoll_fd, EPOLL_CTL_ADD, f->ended_fd, &(struct epoll_event){.events = EPOLLIN})) return f;
   faults_free(f);
-  return NULL;
+  return nullptr;
 }
 
 void faults_free(faults *f) {
@@ -107,7 +107,7 @@ static int answer(faults *f, page_worker *worker, page_asker *asker) {
     uint8_t content[READ_PAGES * IMAGE_PAGE];
   } reply;
   if (recv(asker->fd, &q, sizeof q, MSG_PEEK | MSG_DONTWAIT) != sizeof q || !is_scattered(asker, &q)) return PAGES_OTHER;
-  int passes = passes_disk(f, &q), code = fetch(f, worker, &q, passes ? reply.content : NULL);
+  int passes = passes_disk(f, &q), code = fetch(f, worker, &q, passes ? reply.content : nullptr);
   if (code != PAGES_DONE) return code;
   reply.code = passes ? CONTENT : 0;
   size_t size = sizeof reply.code + (passes ? q.pages * IMAGE_PAGE : 0);
@@ -119,7 +119,7 @@ static int answer(faults *f, page_worker *worker, page_asker *asker) {
 }
 
 int faults_serve(faults *f, page_worker *worker, int idle_ms) {
-  for (;; worker->asker = NULL) {
+  for (;; worker->asker = nullptr) {
     struct epoll_event event = {.data.ptr = worker->asker};
     int ready = worker->asker ? 1 : epoll_wait(f->epoll_fd, &event, 1, idle_ms);
     if (ready < 0 && errno == EINTR) continue;

@@ -61,11 +61,11 @@ typedef struct {
 
 void *pages_scratch_new(double answer_s) {
   scratch *s = malloc(sizeof *s);
-  if (s == NULL) return NULL;
-  s->answer_s = answer_s, s->zstd = ZSTD_createDCtx(), s->cipher = EVP_CIPHER_CTX_new(), s->opened = NULL;
-  if (s->zstd && s->cipher && EVP_DecryptInit_ex(s->cipher, EVP_aes_256_gcm(), NULL, NULL, NULL) == 1) return s;
+  if (s == nullptr) return nullptr;
+  s->answer_s = answer_s, s->zstd = ZSTD_createDCtx(), s->cipher = EVP_CIPHER_CTX_new(), s->opened = nullptr;
+  if (s->zstd && s->cipher && EVP_DecryptInit_ex(s->cipher, EVP_aes_256_gcm(), nullptr, nullptr, nullptr) == 1) return s;
   pages_scratch_free(s);
-  return NULL;
+  return nullptr;
 }
 
 void pages_scratch_free(void *given) {
@@ -127,23 +127,23 @@ static chunk *add_table(chunk *end, page_want *want, page_layer *layer, double n
   uint64_t wanted = 0;
   for (int word = 0; word < PAGE_WORDS; word++) wanted |= want->pages[word] & layer->live[word];
   if (!wanted || has_table(layer)) return end;
-  if (now > layer->source->until) return NULL;
+  if (now > layer->source->until) return nullptr;
   *end = (chunk){want, layer, layer->offset - layer->table_size, layer->table_size, layer->table_crc, TABLE};
   return add_guess(end + 1, want, layer);
 }
 
 static chunk *add_chunks(chunk *end, page_want *want, page_layer *layer, double now) {
-  const uint8_t *table = has_table(layer) ? layer->table : NULL;
+  const uint8_t *table = has_table(layer) ? layer->table : nullptr;
   uint64_t offset = layer->offset;
   unsigned before = 0, at = 0, next = 0; /* pages in earlier words, the chunk at `offset`, the first one not added */
   for (int word = 0; word < PAGE_WORDS; before += (unsigned)__builtin_popcountll(layer->pages[word++])) {
     for (uint64_t left = want->pages[word] & layer->live[word]; left; left &= left - 1) {
       unsigned number = find_chunk(layer, word, before, left);
       if (number < next) continue;
-      if (!table || now > layer->source->until) return NULL;
+      if (!table || now > layer->source->until) return nullptr;
       for (; at < number; at++) offset += read_le32(table + TABLE_ENTRY * at);
       *end = (chunk){want, layer, offset, .size = read_le32(table + TABLE_ENTRY * at), .crc = read_le32(table + TABLE_ENTRY * at + 4), .number = number};
-      if (end++->size > PACKED_BYTES) return NULL;
+      if (end++->size > PACKED_BYTES) return nullptr;
       next = number + 1;
     }
   }
@@ -180,8 +180,8 @@ static size_t decrypt(scratch *s, const chunk *c, const uint8_t *data) {
   int size = (int)c->size - SEAL_OVERHEAD, done;
   int length = snprintf(place, sizeof place, "chunk %u of extent %" PRIu64 " of %s", c->number, extent->number, extent->path);
   int is_authentic =
-      size > 0 && length < (int)sizeof place && EVP_DecryptInit_ex(s->cipher, NULL, NULL, source->key, data) == 1 &&
-      EVP_DecryptUpdate(s->cipher, NULL, &done, (const uint8_t *)place, length) == 1 &&
+      size > 0 && length < (int)sizeof place && EVP_DecryptInit_ex(s->cipher, nullptr, nullptr, source->key, data) == 1 &&
+      EVP_DecryptUpdate(s->cipher, nullptr, &done, (const uint8_t *)place, length) == 1 &&
       EVP_DecryptUpdate(s->cipher, s->plain, &done, data + SEAL_NONCE, size) == 1 &&
       EVP_CIPHER_CTX_ctrl(s->cipher, EVP_CTRL_GCM_SET_TAG, SEAL_OVERHEAD - SEAL_NONCE, (void *)(data + SEAL_NONCE + size)) == 1 &&
       EVP_DecryptFinal_ex(s->cipher, s->plain + size, &done) == 1;
@@ -190,7 +190,7 @@ static size_t decrypt(scratch *s, const chunk *c, const uint8_t *data) {
 
 static void close_file(scratch *s) {
   if (s->opened && s->fd >= 0) close(s->fd);
-  s->opened = NULL;
+  s->opened = nullptr;
 }
 
 /* Store the run of pages, and empty it. Return 0 if the file does not take them. */
@@ -281,8 +281,8 @@ static const chunk *ask(wire *w, scratch *s, const chunk *first, const chunk *en
   put32(s->request + RANGES_TEXT, BLOB_NAME);
   memcpy(s->request + RANGES_NAME, source->name, BLOB_NAME);
   put32(s->request + RANGES_COUNT, (uint32_t)((size - RANGES_LIST) / RANGE_SIZE));
-  frame_seal(s->request, size, NULL, 0);
-  return wire_send(w, s->request, size, NULL, 0, 0, -1) == 1 ? c : NULL;
+  frame_seal(s->request, size, nullptr, 0);
+  return wire_send(w, s->request, size, nullptr, 0, 0, -1) == 1 ? c : nullptr;
 }
 
 /* Wait for one whole frame, and set its size. */
@@ -331,13 +331,13 @@ static int fetch_sorted(const page_terms *terms, page_worker *worker, const chun
   unsigned sent = 0, answered = 0;
   int code = PAGES_DONE;
   while (code == PAGES_DONE && (next < end || answered < sent)) {
-    const request *oldest = answered < sent ? &requests[answered % REQUESTS] : NULL;
+    const request *oldest = answered < sent ? &requests[answered % REQUESTS] : nullptr;
     request r = {.first = next, .node = next < end ? __atomic_load_n(&next->layer->source->node, __ATOMIC_RELAXED) : 0};
-    wire *w = next < end ? turn_to(worker, &r) : NULL;
+    wire *w = next < end ? turn_to(worker, &r) : nullptr;
     if (oldest && (!w || sent - answered == REQUESTS || next - oldest->first >= ASKED_CHUNKS)) {
       code = read_answer(terms, worker, oldest);
       answered++;
-    } else if (w == NULL) {
+    } else if (w == nullptr) {
       code = PAGES_NO_WIRE;
     } else if ((r.end = ask(w, worker->scratch, next, end, &r.bytes))) {
       requests[sent++ % REQUESTS] = r;
@@ -383,7 +383,7 @@ int fetch_wanted(const page_terms *terms, page_worker *worker, page_want *wants,
   s->target = content;
   s->target_first = content ? find_first(wants->pages) : 0;
   chunk *chunks = malloc(most * sizeof *chunks);
-  if (chunks == NULL) return PAGES_OTHER;
+  if (chunks == nullptr) return PAGES_OTHER;
   int code = fetch_parts(terms, worker, wants, count, chunks, add_table);
   if (code == PAGES_DONE || code == PAGES_NO_SOURCE) code = fetch_parts(terms, worker, wants, count, chunks, add_chunks);
   if (!store_run(terms, s) && code == PAGES_DONE) code = PAGES_OTHER;
@@ -395,12 +395,12 @@ int fetch_wanted(const page_terms *terms, page_worker *worker, page_want *wants,
 static void use_extents(const page_terms *terms, page_want *wants, int count, int only_lent) {
   for (page_want *want = wants; want < wants + count; want++) {
     page_extent *extent;
-    want->extent = index_use(terms->index, want->inode, want->number, only_lent, &extent) == PAGES_DONE ? extent : NULL;
+    want->extent = index_use(terms->index, want->inode, want->number, only_lent, &extent) == PAGES_DONE ? extent : nullptr;
   }
 }
 
 static int fetch_and_release(const page_terms *terms, page_worker *worker, page_want *wants, int count) {
-  int code = fetch_wanted(terms, worker, wants, count, NULL);
+  int code = fetch_wanted(terms, worker, wants, count, nullptr);
   for (page_want *want = wants; want < wants + count; want++)
     if (want->extent) index_release(terms->index, want->extent);
   return code;

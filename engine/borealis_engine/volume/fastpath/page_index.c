@@ -18,7 +18,7 @@
 #define CHAINS 16384
 #define MOST_LAYERS 64 /* of an extent; images.layering makes far fewer */
 
-_Static_assert(PAGE_SECTION == SECTION_EXTENTS, "page_layout.py and proto.tree_nodes");
+static_assert(PAGE_SECTION == SECTION_EXTENTS, "page_layout.py and proto.tree_nodes");
 
 typedef struct section {
   page_section given; /* it points into `memory` */
@@ -42,9 +42,9 @@ struct page_index {
 
 page_index *index_new(uint64_t section_bytes, uint64_t extent_bytes) {
   page_index *x = calloc(1, sizeof *x);
-  if (x == NULL) return NULL;
-  pthread_mutex_init(&x->lock, NULL);
-  pthread_cond_init(&x->unused, NULL);
+  if (x == nullptr) return nullptr;
+  pthread_mutex_init(&x->lock, nullptr);
+  pthread_cond_init(&x->unused, nullptr);
   x->section_space = (int64_t)section_bytes;
   x->extent_space = (int64_t)extent_bytes;
   TAILQ_INIT(&x->recent);
@@ -76,23 +76,23 @@ void index_add_source(page_index *x, blob_source *source) {
 
 /* Parse one layer, except for its blob. Return where the next one begins, or NULL if it is malformed. */
 static const uint8_t *parse_layer(const uint8_t *piece, const uint8_t *end, page_layer *layer) {
-  if (end - piece < TREE_PIECE_HEAD) return NULL;
+  if (end - piece < TREE_PIECE_HEAD) return nullptr;
   int key_size = piece[TREE_PIECE_KEY_ID] + piece[TREE_PIECE_SALT];
-  if (end - piece < TREE_PIECE_HEAD + key_size + TREE_LAYER_HEAD) return NULL;
+  if (end - piece < TREE_PIECE_HEAD + key_size + TREE_LAYER_HEAD) return nullptr;
   const uint8_t *head = piece + TREE_PIECE_HEAD + key_size;
   const uint8_t *bitmap = head + TREE_LAYER_HEAD;
   int first = head[TREE_LAYER_FIRST];
   int length = head[TREE_LAYER_LENGTH];
   *layer = (page_layer){.chunk_pages = head[TREE_LAYER_CHUNK_PAGES], .table_crc = read_le32(head + TREE_LAYER_CRC)};
-  if (end - bitmap < length || first + length > EXTENT_PAGES / 8) return NULL;
-  if (!layer->chunk_pages || layer->chunk_pages > CHUNK_PAGES) return NULL;
+  if (end - bitmap < length || first + length > EXTENT_PAGES / 8) return nullptr;
+  if (!layer->chunk_pages || layer->chunk_pages > CHUNK_PAGES) return nullptr;
   if (length) memcpy((uint8_t *)layer->pages + first, bitmap, (size_t)length);
   else memset(layer->pages, 0xFF, sizeof layer->pages);
   for (int word = 0; word < PAGE_WORDS; word++) layer->pages[word] = le64toh(layer->pages[word]);
 
   layer->table_size = TABLE_ENTRY * ((count_pages(layer->pages) + layer->chunk_pages - 1) / layer->chunk_pages);
   uint32_t size = read_le32(piece + TREE_PIECE_SIZE);
-  if (!layer->table_size || size <= layer->table_size) return NULL;
+  if (!layer->table_size || size <= layer->table_size) return nullptr;
   memcpy(&layer->offset, piece + TREE_PIECE_OFFSET, sizeof layer->offset);
   layer->offset = le64toh(layer->offset) + layer->table_size;
   layer->size = size - layer->table_size;
@@ -141,7 +141,7 @@ static page_extent *allocate_extent(section *s, const page_layer *layers, size_t
     bytes += sizeof *layer + layer->table_size;
   }
   page_extent *extent = malloc(bytes);
-  if (extent == NULL) return NULL;
+  if (extent == nullptr) return nullptr;
   *extent = (page_extent){.inode = s->given.inode, .section = s, .bytes = bytes};
   char *end = (char *)(extent->layers + live);
   extent->file = append_text(&end, s->given.file);
@@ -156,8 +156,8 @@ static page_extent *allocate_extent(section *s, const page_layer *layers, size_t
 }
 
 static void drop_extent(page_index *x, page_extent *extent) {
-  extent->section->extents[extent->number % SECTION_EXTENTS] = NULL;
-  extent->section = NULL;
+  extent->section->extents[extent->number % SECTION_EXTENTS] = nullptr;
+  extent->section = nullptr;
   x->extent_space += (int64_t)extent->bytes;
   if (extent->users) {
     x->dropped++;
@@ -180,7 +180,7 @@ static int add_extent(page_index *x, section *s, uint64_t number) {
   int code = parse_layers(x, records + read_le32(bounds + 4 * item), records + read_le32(bounds + 4 * item + 4), pages, layers, &count);
   if (code != PAGES_DONE) return code;
   page_extent *extent = s->extents[item] = allocate_extent(s, layers, count);
-  if (extent == NULL) return PAGES_OTHER;
+  if (extent == nullptr) return PAGES_OTHER;
   extent->number = number;
   extent->pages = pages;
   x->extent_space -= (int64_t)extent->bytes;
@@ -210,7 +210,7 @@ static void drop_section(page_index *x, section *s) {
 void index_add_section(page_index *x, const page_section *given) {
   size_t bytes = sizeof(section) + given->size + measure_paths(given);
   pthread_mutex_lock(&x->lock);
-  section *s = *find_section(x, given->inode, given->number) ? NULL : malloc(bytes);
+  section *s = *find_section(x, given->inode, given->number) ? nullptr : malloc(bytes);
   if (s) {
     *s = (section){.given = *given, .bytes = bytes};
     char *end = s->memory;
@@ -254,7 +254,7 @@ int index_await_dropped(page_index *x, int wait) {
 static int use(page_index *x, uint64_t inode, uint64_t number, int only_lent, page_extent **used) {
   section *s = *find_section(x, inode, number / SECTION_EXTENTS);
   unsigned item = number % SECTION_EXTENTS;
-  if (s == NULL) return PAGES_NO_SECTION;
+  if (s == nullptr) return PAGES_NO_SECTION;
   if (only_lent && s->given.withheld[item]) return PAGES_OTHER;
   TAILQ_REMOVE(&x->recent, s, queue);
   TAILQ_INSERT_TAIL(&x->recent, s, queue);

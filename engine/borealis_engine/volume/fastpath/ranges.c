@@ -33,7 +33,7 @@ static uint8_t *read_ranges(int fd, uint64_t blob_size, const uint8_t *ranges, s
   *size = 0;
   for (const uint8_t *range = ranges; range < end; range += RANGE_SIZE) {
     uint64_t offset = be64(range), length = be32(range + 8);
-    if (offset > blob_size || length > blob_size - offset || (*size += length) > FRAME_PIECE) return NULL;
+    if (offset > blob_size || length > blob_size - offset || (*size += length) > FRAME_PIECE) return nullptr;
   }
   /* so the disk reads them in parallel */
   for (const uint8_t *range = ranges + RANGE_SIZE; range < end; range += RANGE_SIZE)
@@ -42,7 +42,7 @@ static uint8_t *read_ranges(int fd, uint64_t blob_size, const uint8_t *ranges, s
   for (const uint8_t *range = ranges; data && range < end; at += be32(range + 8), range += RANGE_SIZE) {
     if (pread(fd, at, be32(range + 8), (off_t)be64(range)) == (ssize_t)be32(range + 8)) continue;
     free(data);
-    return NULL;
+    return nullptr;
   }
   return data;
 }

@@ -24,13 +24,13 @@ struct tail {
 
 tail *tail_new(uint64_t version) {
   tail *t = calloc(1, sizeof *t);
-  if (t == NULL) return NULL;
+  if (t == nullptr) return nullptr;
   pthread_condattr_t kind;
   pthread_condattr_init(&kind);
   pthread_condattr_setclock(&kind, CLOCK_MONOTONIC);
   pthread_cond_init(&t->change, &kind);
   pthread_condattr_destroy(&kind);
-  pthread_mutex_init(&t->lock, NULL);
+  pthread_mutex_init(&t->lock, nullptr);
   t->version = version;
   return t;
 }
@@ -67,7 +67,7 @@ static void keep(tail *t, uint64_t lsn, const uint8_t *data, size_t size) {
 }
 
 void tail_extend(tail *t, uint64_t lsn, const uint8_t *data, size_t size, uint64_t readable) {
-  if (t == NULL) return;
+  if (t == nullptr) return;
   pthread_mutex_lock(&t->lock);
   if (size) keep(t, lsn, data, size);
   int news = readable > t->readable;
@@ -111,7 +111,7 @@ int tail_follow(tail *t, wire *w, tail_feed *feed, double silence) {
   for (long size = 1;;) {
     double pause = size && feed->sent >= feed->durable ? feed->pause : 0;
     struct timespec span = to_timespec(pause);
-    if (pause) nanosleep(&span, NULL);
+    if (pause) nanosleep(&span, nullptr);
     put64(head + FEED_LSN, feed->sent);
     pthread_mutex_lock(&t->lock);
     size = take_news(t, feed, piece, silence - pause);

@@ -5,12 +5,12 @@
 
 walker *walker_new(walk_state *state) {
   walker *w = calloc(1, sizeof *w);
-  if (!w) return NULL;
+  if (!w) return nullptr;
   w->state = state;
   state->record = w->record = malloc(WALK_KEPT); /* only the pages that a record reaches take memory */
   if (w->record) return w;
   free(w);
-  return NULL;
+  return nullptr;
 }
 
 void walker_free(walker *w) {
@@ -106,7 +106,7 @@ static int weigh(walker *w, uint32_t xid, int sign, int64_t *total) {
     if (tally->xid != xid) continue;
     is_needed |= !tally->rows.key || !w->state->many;
     int64_t changed = sign * (tally->rows.deleted + tally->rows.updated);
-    known_table *known = changed ? walker_find(w, tally->rows.key) : NULL;
+    known_table *known = changed ? walker_find(w, tally->rows.key) : nullptr;
     if (!known) continue;
     known->table->changed += changed;
     *total += changed;
@@ -129,7 +129,7 @@ int walker_end(walker *w, uint32_t xid, const uint8_t *children, uint32_t count,
   walk_tally rows;
   for (uint64_t i = 0; i <= count; i++)
     while (walker_take(w, member(xid, children, i), &rows)) {
-      known_table *known = is_commit && (rows.added || rows.deleted) ? walker_find(w, rows.key) : NULL;
+      known_table *known = is_commit && (rows.added || rows.deleted) ? walker_find(w, rows.key) : nullptr;
       if (known) known->table->rows += rows.added;
       if (known && rows.deleted) extend_series(w, known->table, position, rows.deleted);
     }

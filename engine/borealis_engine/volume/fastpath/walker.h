@@ -48,7 +48,7 @@ int walker_forward(walker *w, uint32_t xid);
 int walker_end(walker *w, uint32_t xid, const uint8_t *children, uint32_t count, int is_commit, uint64_t position);
 #pragma GCC visibility pop
 
-_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "WAL and binlog have the same byte order");
+static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "WAL and binlog have the same byte order");
 
 static inline uint64_t number_at(const uint8_t *p, size_t size) {
   uint64_t value = 0;

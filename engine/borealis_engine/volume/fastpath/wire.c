@@ -45,7 +45,7 @@ static int bio_write(BIO *bio, const char *data, int size) {
   if (w->unsent + (size_t)size > w->out_capacity) {
     size_t capacity = 2 * w->out_capacity + (size_t)size;
     uint8_t *larger = realloc(w->out, capacity);
-    if (larger == NULL) return -1;
+    if (larger == nullptr) return -1;
     w->out = larger, w->out_capacity = capacity;
   }
   memcpy(w->out + w->unsent, data, (size_t)size);
@@ -77,7 +77,7 @@ static pthread_once_t once = PTHREAD_ONCE_INIT;
 
 static void make_method(void) {
   method = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "wire");
-  if (method == NULL) return;
+  if (method == nullptr) return;
   BIO_meth_set_write(method, bio_write);
   BIO_meth_set_read(method, bio_read);
   BIO_meth_set_ctrl(method, bio_control);
@@ -85,8 +85,8 @@ static void make_method(void) {
 
 static BIO *make_bio(wire *w) {
   pthread_once(&once, make_method);
-  BIO *bio = method ? BIO_new(method) : NULL;
-  if (bio == NULL) return NULL;
+  BIO *bio = method ? BIO_new(method) : nullptr;
+  if (bio == nullptr) return nullptr;
   BIO_set_data(bio, w);
   BIO_set_init(bio, 1);
   return bio;
@@ -107,25 +107,25 @@ static int fail_ssl(wire *w) {
 
 void *wire_context(const char *ca, const char *certificate, const char *key, int server) {
   SSL_CTX *context = SSL_CTX_new(server ? TLS_server_method() : TLS_client_method());
-  if (context == NULL) return NULL;
+  if (context == nullptr) return nullptr;
   SSL_CTX_set_min_proto_version(context, TLS1_3_VERSION);
-  SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
+  SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, nullptr);
   SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
   SSL_CTX_set_num_tickets(context, 0);
-  if (SSL_CTX_load_verify_locations(context, ca, NULL) == 1 &&
+  if (SSL_CTX_load_verify_locations(context, ca, nullptr) == 1 &&
       SSL_CTX_use_certificate_chain_file(context, certificate) == 1 &&
       SSL_CTX_use_PrivateKey_file(context, key, SSL_FILETYPE_PEM) == 1 && SSL_CTX_check_private_key(context) == 1)
     return context;
   ERR_clear_error();
   SSL_CTX_free(context);
-  return NULL;
+  return nullptr;
 }
 
 wire *wire_new(void *context, int fd, int server) {
   wire *w = calloc(1, sizeof *w);
-  if (w == NULL) return NULL;
+  if (w == nullptr) return nullptr;
   w->fd = fd, w->capacity = 2 * CHUNK;
-  pthread_mutex_init(&w->lock, NULL);
+  pthread_mutex_init(&w->lock, nullptr);
   w->chunk = malloc(CHUNK);
   w->plain = malloc(w->capacity);
   w->ssl = SSL_new(context);
@@ -133,7 +133,7 @@ wire *wire_new(void *context, int fd, int server) {
   if (!w->chunk || !w->plain || !w->ssl || !bio) {
     BIO_free(bio);
     wire_free(w);
-    return NULL;
+    return nullptr;
   }
   SSL_set_bio(w->ssl, bio, bio);
   if (server) SSL_set_accept_state(w->ssl);
@@ -164,7 +164,7 @@ static int drain(wire *w, int flags) {
   w->sent = w->unsent = 0;
   if (w->out_capacity > OUT_KEPT) { /* release the buffer after a burst */
     free(w->out);
-    w->out = NULL, w->out_capacity = 0;
+    w->out = nullptr, w->out_capacity = 0;
   }
   return 1;
 }
@@ -258,8 +258,8 @@ int wire_handshake(wire *w) {
 
 int wire_peer(wire *w, uint8_t *der, int capacity) {
   X509 *certificate = SSL_get1_peer_certificate(w->ssl);
-  if (certificate == NULL) return 0;
-  int size = i2d_X509(certificate, NULL);
+  if (certificate == nullptr) return 0;
+  int size = i2d_X509(certificate, nullptr);
   if (size > 0 && size <= capacity) i2d_X509(certificate, &der);
   X509_free(certificate);
   return size <= capacity ? size : 0;
@@ -277,7 +277,7 @@ static long decrypt(wire *w) {
         continue;
       }
       uint8_t *larger = realloc(w->plain, 2 * w->capacity);
-      if (larger == NULL) return fail(w, "out of memory");
+      if (larger == nullptr) return fail(w, "out of memory");
       w->plain = larger;
       w->capacity *= 2;
     }

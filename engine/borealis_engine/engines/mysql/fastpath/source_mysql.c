@@ -13,7 +13,7 @@
 enum { EVENT_TYPE = 4, GTID_FLAGS = 19, GTID_SERVER = 20, GTID_NUMBER = 36, GTID_LENGTH = 68 };
 enum { TIME_BYTES = 7, HAS_ORIGINAL = 0x80, MAY_HAVE_STATEMENTS = 1 };
 
-_Static_assert(GTID_BYTES <= BINLOG_LAST, "Python can parse the last GTID");
+static_assert(GTID_BYTES <= BINLOG_LAST, "Python can parse the last GTID");
 
 static uint64_t little(const uint8_t *p, size_t size) {
   uint64_t value = 0;

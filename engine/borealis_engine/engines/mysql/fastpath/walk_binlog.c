@@ -9,7 +9,7 @@ static known_table *find_mapped(walker *w) {
   uint64_t id = number_at(w->record + EVENT_HEAD, TABLE_ID);
   for (int i = 0; i < w->map_count; i++)
     if (w->maps[i].id == id) return walker_find(w, w->maps[i].key);
-  return NULL;
+  return nullptr;
 }
 
 /* Table IDs change, and the next writer reuses them. A table's key is therefore a hash (FNV-1a) of its map event. */
@@ -68,7 +68,7 @@ static int visit(walker *w) {
   uint8_t type = w->record[TYPE_AT];
   uint64_t end = s->size - CHECKSUM;
   if (s->is_last && (type != XID || w->has_savepoint)) return WALK_RECORD;
-  if (s->is_last) return walker_end(w, WALK_BINLOG_XID, NULL, 0, 1, s->start);
+  if (s->is_last) return walker_end(w, WALK_BINLOG_XID, nullptr, 0, 1, s->start);
   switch (type) {
   case GTID_EVENT:
     memcpy(s->gtid, w->record, lesser(s->size, WALK_GTID));

@@ -7,11 +7,11 @@
 
 static struct variable *sql_mode, *time_zone, *locale, *generates_key, *quotes_names, *old_alter_table;
 /* The values before the outermost statement: CREATE TABLE ... SELECT may call a function that creates a temporary table. */
-static __thread struct {
+static thread_local struct {
   bool is_filled, generates_key, quotes_names;
   unsigned long long sql_mode;
 } saved;
-static __thread bool owes_options;
+static thread_local bool owes_options;
 
 static struct variable *find(const char *name) { return mysqld_variable(name, strlen(name)); }
 
@@ -33,7 +33,7 @@ const void *read_locale(struct thread *thread) { return *(const void **)mysqld_s
 
 bool alters_by_copy(struct thread *thread) { return *(bool *)mysqld_session_value(old_alter_table, thread); }
 
-const void *log_time_zone(struct thread *thread) { return mysqld_show_value(time_zone, thread, SESSION_VALUE, 0, NULL); }
+const void *log_time_zone(struct thread *thread) { return mysqld_show_value(time_zone, thread, SESSION_VALUE, 0, nullptr); }
 
 /* Other engines are still refused: InnoDB is no substitute for BLACKHOLE, FEDERATED or MERGE. */
 static bool names_replaceable_engine(struct text query) {

@@ -7,7 +7,7 @@
 
 int borealis_must_close(int fd) __attribute__((weak, visibility("default"))); /* of the preloaded library */
 
-static __thread bool closes_at_statement; /* the present command is a query, whose text is not known yet */
+static thread_local bool closes_at_statement; /* the present command is a query, whose text is not known yet */
 
 static bool must_close(struct thread *thread) {
   if (!borealis_must_close || !mysqld_socket || !mysqld_in_transaction || mysqld_in_transaction(thread)) return false;

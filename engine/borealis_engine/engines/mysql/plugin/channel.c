@@ -61,10 +61,10 @@ static bool read_all(int from, void *into, size_t size) {
 
 char *read_admission(void) {
   int file = open(admission, O_RDONLY | O_CLOEXEC); /* the agent replaces it by a rename */
-  if (file < 0) return NULL;
+  if (file < 0) return nullptr;
   struct stat about;
-  char *content = fstat(file, &about) ? NULL : calloc(about.st_size + 1, 1);
-  if (content && !read_all(file, content, about.st_size)) free(content), content = NULL;
+  char *content = fstat(file, &about) ? nullptr : calloc(about.st_size + 1, 1);
+  if (content && !read_all(file, content, about.st_size)) free(content), content = nullptr;
   close(file);
   return content;
 }

@@ -13,8 +13,8 @@ enum { NO_SOCKET = -1 };
 bool releases_locks_early;
 
 static struct variable *log_bin; /* NULL if this mysqld cannot release locks early */
-static __thread int client = NO_SOCKET; /* the socket of the present command, unless it cannot write to the binlog */
-static __thread int guarded_before;     /* the present statement */
+static thread_local int client = NO_SOCKET; /* the socket of the present command, unless it cannot write to the binlog */
+static thread_local int guarded_before;     /* the present statement */
 
 void find_commit_variables(void) {
   if (borealis_allow_release && borealis_guard_answers && mysqld_socket && mysqld_in_transaction)

@@ -8,7 +8,7 @@ enum { SEARCHED_WORDS = 48 };
 static _Atomic uintptr_t *shown; /* the field of mysqld's sys_var that locates the value of @@read_only */
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static unsigned analyzing; /* threads; guarded by `lock` */
-static __thread bool is_analyzing;
+static thread_local bool is_analyzing;
 
 static uintptr_t locate(const _Atomic bool *value) { return (uintptr_t)value - (uintptr_t)mysqld_globals; }
 

@@ -12,8 +12,8 @@ static struct {
     {.name = "innodb_ddl_threads", .pinned = 4},
     {.name = "innodb_ddl_buffer_size", .pinned = 1 << 20},
 };
-static __thread bool is_pinned;
-static __thread unsigned long unpinned[NUMBERING];
+static thread_local bool is_pinned;
+static thread_local unsigned long unpinned[NUMBERING];
 
 static struct plugin_variable *strict_mode, *read_only;
 static void *own_read_only;
@@ -21,7 +21,7 @@ static void *own_read_only;
 static struct plugin_variable *find(const char *name, int kind) {
   for (struct plugin_variable **each = mysqld_innodb.variables; *each; each++)
     if (!strcmp((*each)->name, name) && ((*each)->flags & (VARIABLE_TYPES | OF_SESSION)) == kind) return *each;
-  return NULL;
+  return nullptr;
 }
 
 bool redeclare_innodb_variables(bool *is_reader) {

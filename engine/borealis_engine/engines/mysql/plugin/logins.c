@@ -45,7 +45,7 @@ int authenticate_by_token(struct client *client, struct login *login) {
   }
   char *admission = read_admission(); /* the port, and then the roles */
   bool mapped = admission && is_listed(admission, role);
-  unsigned port = mapped ? strtoul(admission, NULL, 10) : 0;
+  unsigned port = mapped ? strtoul(admission, nullptr, 10) : 0;
   free(admission);
   if (!mapped) return refuse("no entry of spec.iam.roleMappings names this role");
   return port ? check_token(client, role, port) : refuse("tokens cannot be checked on this instance");

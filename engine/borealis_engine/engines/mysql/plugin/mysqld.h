@@ -5,7 +5,6 @@
    `PluginHost.require_loaded` notices both. */
 #ifndef BOREALIS_MYSQLD_H
 #define BOREALIS_MYSQLD_H
-#include <stdbool.h>
 #include <stddef.h>
 
 enum { PLUGIN_INTERFACE = 0x010B, AUDIT_INTERFACE = 0x0401, AUTHENTICATION_INTERFACE = 0x0201 };
@@ -21,7 +20,7 @@ enum { SESSION_VALUE = 1 };
 struct thread; /* a session, as mysqld knows it */
 struct variable; /* a system variable */
 struct restrictions { /* storage for an account's partial revokes; only mysqld's functions access it */
-  _Alignas(max_align_t) char opaque[256];
+  alignas(max_align_t) char opaque[256];
 };
 struct text {
   const char *bytes; /* may be NULL if `size` is 0 */

@@ -26,15 +26,15 @@ static struct plugin_variable *own_variables[] = {
     &(struct plugin_variable){.flags = BOOLEAN_VARIABLE, .name = "early_lock_release",
                               .description = "A commit releases its locks at once, and only its answer waits for the volume",
                               .global = {.value = &releases_locks_early}},
-    NULL,
+    nullptr,
 };
 static struct plugin_variable *aurora_variables[] = {
     &(struct plugin_variable){.flags = STRING_VARIABLE | OWNS_STRING, .name = "server_id",
                               .description = "The name of the instance", .global = {.value = &server_id, .first_string = ""}},
-    NULL,
+    nullptr,
 };
 
-static int start(void *plugin __attribute__((unused))) {
+static int start(void *plugin [[maybe_unused]]) {
   configure_logins();
   configure_statements();
   find_read_only();
@@ -43,7 +43,7 @@ static int start(void *plugin __attribute__((unused))) {
            redeclare_innodb_variables(&is_reader));
 }
 
-static int stop(void *plugin __attribute__((unused))) {
+static int stop(void *plugin [[maybe_unused]]) {
   stop_filtering_errors();
   restore_innodb_variables();
   release_services();

@@ -13,12 +13,12 @@
 enum { LAX = 1, HAS_SET_INSERT_ID = 2, ALTERS_DATABASE = 4, ALTERS_ALL = 8, ALTERS_BY_COPY = 16 };
 enum { REMEMBERED = 64 << 10 };
 
-static __thread int gatekeeper = -1;
-static __thread char *definitions; /* NULL, or REMEMBERED bytes; a zero byte precedes each statement */
-static __thread size_t definitions_size;
+static thread_local int gatekeeper = -1;
+static thread_local char *definitions; /* NULL, or REMEMBERED bytes; a zero byte precedes each statement */
+static thread_local size_t definitions_size;
 
 static bool may_alter(struct thread *thread, const char *database) {
-  return mysqld_lacks_access && !mysqld_lacks_access(thread, ALTER_PRIVILEGE, database, NULL, NULL, true, true);
+  return mysqld_lacks_access && !mysqld_lacks_access(thread, ALTER_PRIVILEGE, database, nullptr, nullptr, true, true);
 }
 
 static unsigned list_facts(struct thread *thread, const char *database) {
@@ -26,7 +26,7 @@ static unsigned list_facts(struct thread *thread, const char *database) {
   if (!*innodb_strict_mode(thread)) facts |= LAX;
   if (session.has_set_insert_id) facts |= HAS_SET_INSERT_ID;
   if (*database && may_alter(thread, database)) facts |= ALTERS_DATABASE;
-  if (may_alter(thread, NULL)) facts |= ALTERS_ALL;
+  if (may_alter(thread, nullptr)) facts |= ALTERS_ALL;
   if (alters_by_copy(thread)) facts |= ALTERS_BY_COPY;
   return facts;
 }
@@ -72,6 +72,6 @@ void remember_definition(struct text query) {
 
 void forget_definitions(void) {
   free(definitions);
-  definitions = NULL;
+  definitions = nullptr;
   definitions_size = 0;
 }

@@ -106,11 +106,11 @@ static char *make_local(struct text query) {
   char *whole;
   take_maintenance(&rest);
   const int before = query.size - rest.size, after = rest.size;
-  return asprintf(&whole, "%.*s LOCAL %.*s", before, query.bytes, after, rest.bytes) < 0 ? NULL : whole;
+  return asprintf(&whole, "%.*s LOCAL %.*s", before, query.bytes, after, rest.bytes) < 0 ? nullptr : whole;
 }
 
 static void replace(const struct text_event *event, const char *text) {
-  const char *copy = text ? mysqld_copy(0, text, 0) : NULL;
+  const char *copy = text ? mysqld_copy(0, text, 0) : nullptr;
   if (!copy) return;
   *event->replacement = text_of(copy);
   *event->outcome |= REPLACED;
@@ -122,7 +122,7 @@ static void edit_query(struct thread *thread, const struct text_event *event) {
   char answer[ANSWER_SIZE];
   const bool answered = ask_gatekeeper(thread, TEXT("text"), 0, query, answer);
   hang_up();
-  char *edited = answered && *answer ? malloc(query.size + ANSWER_SIZE) : NULL;
+  char *edited = answered && *answer ? malloc(query.size + ANSWER_SIZE) : nullptr;
   if (!edited) return;
   const size_t size = apply_edits(query, answer, edited);
   if (size == query.size) memcpy((char *)query.bytes, edited, size); /* the session's own copy, which its lexer edits too */

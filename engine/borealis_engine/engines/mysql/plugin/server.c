@@ -41,7 +41,7 @@ struct text command_name(struct thread *thread) { return text_attribute(thread, 
 struct text query_charset(struct thread *thread) { return text_attribute(thread, "query_charset"); }
 
 struct text database_name(struct thread *thread, char buffer[NAME_SIZE]) {
-  void *name = NULL;
+  void *name = nullptr;
   buffer[0] = 0;
   if (!attributes->get(thread, "schema", &name)) {
     converter->to_buffer(name, buffer, NAME_SIZE, "binary"); /* its bytes are UTF-8, but not marked as such */
@@ -51,7 +51,7 @@ struct text database_name(struct thread *thread, char buffer[NAME_SIZE]) {
 }
 
 static void read_right(struct thread *thread, const char *name, void *value) {
-  void *rights = NULL;
+  void *rights = nullptr;
   if (!mysqld_rights(thread, &rights)) mysqld_right(rights, name, value);
 }
 

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 #include <time.h>
 
-__thread struct session session;
+thread_local struct session session;
 
 bool report_record(const struct record *record) {
   char numbers[3][NUMBER_SIZE];

@@ -11,7 +11,7 @@ struct session {
   char role[NAME_SIZE], client[NAME_SIZE];
   char verdict[ANSWER_SIZE]; /* result of the current login's token check: "+" and the ticket, or "-" and the reason */
 };
-extern __thread struct session session;
+extern thread_local struct session session;
 
 struct record { /* records.py reads it */
   const char *kind;

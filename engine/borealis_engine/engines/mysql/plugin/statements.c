@@ -41,7 +41,7 @@ static unsigned find_duties(struct thread *thread, unsigned command) {
   const struct text name = command_name(thread);
   snprintf(key, sizeof key, "\n%.*s=", (int)name.size, name.bytes);
   const char *line = strstr(duty_list, key) ?: strstr(duty_list, "\n*=");
-  duties = line ? strtoul(strchr(line, '=') + 1, NULL, 10) : 0;
+  duties = line ? strtoul(strchr(line, '=') + 1, nullptr, 10) : 0;
   if (command < COUNT(known)) atomic_store_explicit(&known[command], duties | KNOWN, memory_order_relaxed);
   return duties;
 }
@@ -106,7 +106,7 @@ static const char *vet(struct thread *thread, unsigned long id, char answer[ANSW
 }
 
 /* mysqld shows an idle applier as a query that runs since its last transaction, at which mydumper gives up. */
-static void relabel_applier(struct thread *thread, unsigned long unused __attribute__((unused))) {
+static void relabel_applier(struct thread *thread, unsigned long) {
   if (mysqld_is_applier(thread)) mysqld_show_command(thread, CONNECT_COMMAND);
 }
 

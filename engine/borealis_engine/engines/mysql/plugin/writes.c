@@ -12,7 +12,7 @@
 enum { PLACE_SIZE = 2 * NAME_SIZE };
 
 /* The settings that a replica may have for the transaction. There are several, because a statement may change no row. */
-static __thread struct {
+static thread_local struct {
   bool is_in_statement; /* that has set these fields */
   unsigned long long sql_mode, uncertain;
   const void *zone, *locale;

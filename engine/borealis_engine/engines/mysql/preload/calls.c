@@ -110,7 +110,7 @@ FILE *fopen64(const char *path, const char *mode) {
   NEXT(fopen64);
   FILE *file = next(path, mode);
   if (!file || (fnmatch("*.ibd", path, 0) && fnmatch("*/undo_[0-9][0-9][0-9]", path, 0))) return file;
-  FILE *stream = fopencookie(file, mode, (cookie_io_functions_t){read_stream, NULL, seek_stream, close_stream});
+  FILE *stream = fopencookie(file, mode, (cookie_io_functions_t){read_stream, nullptr, seek_stream, close_stream});
   if (!stream) fclose(file);
   return stream;
 }
@@ -121,10 +121,10 @@ enum { SPINS = 4, SPIN_NS = 10000, NAP_NS = 100000 }; /* so many calls in a row,
 
 int sched_yield(void) {
   NEXT(sched_yield);
-  static __thread int64_t returned_at, spins;
+  static thread_local int64_t returned_at, spins;
   spins = read_clock() - returned_at < SPIN_NS ? spins + 1 : 0;
   if (spins < SPINS) next();
-  else nanosleep(&(struct timespec){.tv_nsec = NAP_NS}, NULL);
+  else nanosleep(&(struct timespec){.tv_nsec = NAP_NS}, nullptr);
   returned_at = read_clock();
   return 0;
 }

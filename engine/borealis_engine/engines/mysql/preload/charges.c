@@ -16,7 +16,7 @@
 
 int thd_killed(const void *session) __attribute__((weak, visibility("default"))); /* of mysqld; NULL: the current one */
 
-static int is_killed(void) { return thd_killed && thd_killed(NULL); }
+static int is_killed(void) { return thd_killed && thd_killed(nullptr); }
 
 static uint64_t prepaid; /* bytes of temporary files that have not reached the binlog yet */
 
@@ -47,7 +47,7 @@ void throttle_answer(int fd) {
   socklen_t size = sizeof address;
   int before = errno;
   if (!getsockname(fd, (struct sockaddr *)&address, &size) && address.ss_family != AF_UNIX)
-    pause_for_log(AFTER_TRANSACTION, NULL);
+    pause_for_log(AFTER_TRANSACTION, nullptr);
   errno = before;
 }
 

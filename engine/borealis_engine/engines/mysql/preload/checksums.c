@@ -56,6 +56,6 @@ ssize_t pread64(int fd, void *data, size_t size, off64_t at) {
     off64_t damaged = rules ? find_damaged(data, done, at) : -1;
     if (damaged < 0 || attempt == ATTEMPTS || (damaged != reported && !report(fd, damaged))) return done;
     reported = damaged;
-    nanosleep(&(struct timespec){.tv_nsec = PAUSE_NS}, NULL);
+    nanosleep(&(struct timespec){.tv_nsec = PAUSE_NS}, nullptr);
   }
 }

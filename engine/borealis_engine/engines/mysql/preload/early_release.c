@@ -14,8 +14,8 @@ static pthread_cond_t has_released = PTHREAD_COND_INITIALIZER;
 static pthread_cond_t has_confirmed = PTHREAD_COND_INITIALIZER;
 static struct binlog_end newest; /* of all groups that were released */
 
-static __thread int may_release;
-static __thread int guarded = -1;
+static thread_local int may_release;
+static thread_local int guarded = -1;
 
 static uint64_t get(const uint64_t *field) { return __atomic_load_n(field, __ATOMIC_SEQ_CST); }
 static void put(uint64_t *field, uint64_t value) { __atomic_store_n(field, value, __ATOMIC_SEQ_CST); }
@@ -29,7 +29,7 @@ int borealis_guard_answers(int fd) {
 }
 
 /* One request covers all groups that were released during the last one. */
-static void *confirm_groups(void *unused __attribute__((unused))) {
+static void *confirm_groups(void *) {
   pthread_mutex_lock(&lock);
   for (;;) {
     while (rules->confirmed == rules->released) pthread_cond_wait(&has_released, &lock);
@@ -41,14 +41,14 @@ static void *confirm_groups(void *unused __attribute__((unused))) {
     put(&rules->confirmed, number);
     pthread_cond_broadcast(&has_confirmed);
   }
-  return NULL;
+  return nullptr;
 }
 
 /* Under the lock: return whether the thread runs. Without a free process ID, commits wait at the gate as usual. */
 static int start_confirming(void) {
   static int is_started;
   pthread_t thread;
-  if (!is_started) is_started = !pthread_create(&thread, NULL, confirm_groups, NULL);
+  if (!is_started) is_started = !pthread_create(&thread, nullptr, confirm_groups, nullptr);
   return is_started;
 }
 

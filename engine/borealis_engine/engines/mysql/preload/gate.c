@@ -67,7 +67,7 @@ static int is_closed(void) { return rules && !__atomic_load_n(&rules->replica, _
 
 /* One thread writes a whole group of commits, so its count of all writes bounds those to the binlog. */
 void announce_write(int fd, size_t size) {
-  static __thread size_t written;
+  static thread_local size_t written;
   written += size;
   if (written < EARLY_BYTES) return;
   written = 0;

@@ -9,8 +9,8 @@
 
 #include "rules.h"
 
-static __thread int was_refused;
-static __thread ino_t binlog_cache;
+static thread_local int was_refused;
+static thread_local ino_t binlog_cache;
 
 void insist(int on) {
   static void (*next)(int);
@@ -30,7 +30,7 @@ int is_refused_log(int fd) {
   was_refused = 1;
   if (fstat(fd, &info)) return 0;
   if (info.st_nlink) return 1;
-  if (!is_called_by((const char *const[]){"binlog_", "Binlog_cache", "BIN_LOG", NULL})) return 0;
+  if (!is_called_by((const char *const[]){"binlog_", "Binlog_cache", "BIN_LOG", nullptr})) return 0;
   binlog_cache = info.st_ino;
   return 1;
 }
@@ -42,6 +42,6 @@ int is_known_log(int fd) {
 }
 
 int fails_only_statement(int fd) {
-  static const char *const cleaning[] = {"row_undo_step", "srv_purge_coordinator", "srv_worker_thread", NULL};
-  return !has_name(fd) || (is_called_by((const char *const[]){"space_extend", NULL}) && !is_called_by(cleaning));
+  static const char *const cleaning[] = {"row_undo_step", "srv_purge_coordinator", "srv_worker_thread", nullptr};
+  return !has_name(fd) || (is_called_by((const char *const[]){"space_extend", nullptr}) && !is_called_by(cleaning));
 }

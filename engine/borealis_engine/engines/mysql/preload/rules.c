@@ -40,7 +40,7 @@ int is_called_by(const char *const *callers) {
   int is_found = 0;
   for (int frame = 0, count = backtrace(frames, DEPTH); frame < count && !is_found; frame++)
     if (dladdr(frames[frame], &found) && found.dli_sname)
-      for (const char *const *caller = callers; *caller; caller++) is_found |= strstr(found.dli_sname, *caller) != NULL;
+      for (const char *const *caller = callers; *caller; caller++) is_found |= strstr(found.dli_sname, *caller) != nullptr;
   errno = before;
   return is_found;
 }

@@ -27,7 +27,7 @@ extern struct rules *rules; /* NULL in a server that never has clients: one that
 int connect_agent(const char path[SOCKET_PATH_SIZE]);
 /* Return whether the name of a function on the stack contains any string of the NULL-terminated list `callers`. */
 int is_called_by(const char *const *callers);
-void end_server(const char *reason) __attribute__((noreturn));
+[[noreturn]] void end_server(const char *reason);
 #pragma GCC visibility pop
 
 #endif

@@ -17,7 +17,7 @@
 enum { CHUNK = 64 << 10 };
 
 static int needs_only_head(void) {
-  return is_called_by((const char *const[]){"find_first_log_not_in_gtid_set", "init_gtid_sets", "show_binlogs", NULL});
+  return is_called_by((const char *const[]){"find_first_log_not_in_gtid_set", "init_gtid_sets", "show_binlogs", nullptr});
 }
 
 static int is_stub(int fd) {
@@ -68,5 +68,5 @@ int open64(const char *path, int flags, ...) {
   int fd = next(path, flags, mode);
   if (!rules || !name || strncmp(name, BINLOG, strlen(BINLOG)) || !is_stub(fd) || needs_only_head()) return fd;
   close(fd);
-  return open_built(strtoull(name + strlen(BINLOG), NULL, 10));
+  return open_built(strtoull(name + strlen(BINLOG), nullptr, 10));
 }

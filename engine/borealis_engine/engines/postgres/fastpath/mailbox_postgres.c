@@ -14,7 +14,7 @@
 #include "../preload/mailbox_table.h"
 #include "fastpath.h"
 
-_Static_assert(sizeof(struct mailbox_table) <= MAILBOX_SIZE, "the table fits into its file");
+static_assert(sizeof(struct mailbox_table) <= MAILBOX_SIZE, "the table fits into its file");
 
 void mailbox_open(mailbox_state *box, uint64_t walsender) {
   struct mailbox_table *table = box->table;
@@ -71,7 +71,7 @@ void mailbox_release(mailbox_state *box, uint64_t durable) {
     uint32_t bits = (mailbox_bit(last) - mailbox_bit(from)) | mailbox_bit(last);
     _Atomic uint32_t *futex = mailbox_futex(table, from);
     ++*futex;
-    syscall(SYS_futex, futex, FUTEX_WAKE_BITSET, INT_MAX, NULL, NULL, bits);
+    syscall(SYS_futex, futex, FUTEX_WAKE_BITSET, INT_MAX, nullptr, nullptr, bits);
     from = last + 1;
   }
 }

@@ -7,7 +7,7 @@
 #include "frame.h"
 #include "replica.h"
 
-_Static_assert(XLOG_DATA_HEAD <= REPLICA_HEAD, "the head of XLogData fits");
+static_assert(XLOG_DATA_HEAD <= REPLICA_HEAD, "the head of XLogData fits");
 
 enum { RECORD_INFO = 16, RECORD_RMGR = 17 }; /* offsets in XLogRecord, which begins with its length */
 

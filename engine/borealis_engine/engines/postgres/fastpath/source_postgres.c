@@ -7,7 +7,7 @@
 #include "frame.h"
 #include "source.h"
 
-_Static_assert(STATUS_SIZE <= SOURCE_REPORT, "a status update fits into a report");
+static_assert(STATUS_SIZE <= SOURCE_REPORT, "a status update fits into a report");
 
 static source_message take(leader_state *at, const uint8_t *data, size_t have, uint8_t *log, size_t capacity) {
   if (have < 5) return (source_message){.kind = MESSAGE_PARTIAL};

@@ -78,7 +78,7 @@ static int end_transaction(walker *w, uint32_t xid, uint8_t info) {
 
 static int change_file(walker *w, uint32_t xid, uint8_t operation) {
   decoded d;
-  known_table *known = decode(w->record, w->state->size, &d) ? walker_find(w, d.key) : NULL;
+  known_table *known = decode(w->record, w->state->size, &d) ? walker_find(w, d.key) : nullptr;
   if (!known || known->table->mode == WALK_FORWARD) return walker_forward(w, xid);
   if (known->table->mode == WALK_IGNORE || operation == INPLACE) return WALK_DONE;
   if (operation == PAGE_IMAGE) return d.block < WALK_COPIED ? walker_forward(w, xid) : WALK_DONE;

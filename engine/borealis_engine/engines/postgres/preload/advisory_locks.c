@@ -7,7 +7,6 @@
    Counting the locks reads the whole table. So each call draws a ticket, and one count admits a batch of tickets. */
 #include "preload.h"
 
-#include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -80,7 +79,7 @@ static int count_advisory_locks(void) {
 }
 
 static void refuse_advisory_lock(void) {
-  errstart(ERROR, NULL);
+  errstart(ERROR, nullptr);
   errcode(OUT_OF_MEMORY);
   errmsg("too many advisory locks");
   errdetail("All sessions together may hold %ld advisory locks.", (long)find_share(ADVISORY_PERCENT));
@@ -143,7 +142,7 @@ static void wrap_builtin(struct builtin *builtin, struct wrapper *wrapper) {
 /* Other programs load the library too, and have no such table. The comparison proves the table's layout. */
 __attribute__((constructor)) static void limit_advisory_locks(void) {
   if (!fmgr_builtins) return;
-  tickets = mmap(NULL, sizeof *tickets, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+  tickets = mmap(nullptr, sizeof *tickets, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
   if (tickets == MAP_FAILED) die("there is no memory to count advisory locks");
   for (int row = 0; row < fmgr_nbuiltins; row++)
     for (size_t at = 0; at < WRAPPERS; at++)

@@ -3,8 +3,6 @@
 #define BOREALIS_DBA_H
 #include "preload.h"
 
-#include <stdbool.h>
-
 #define DBA "borealis_dba" /* contract/names.py */
 
 uint32_t get_role_oid(const char *name, bool missing_ok) __attribute__((weak));

@@ -3,8 +3,6 @@
 #define BOREALIS_ERRORS_H
 #include "preload.h"
 
-#include <stdbool.h>
-
 #define ERROR 21
 #define FATAL 22
 

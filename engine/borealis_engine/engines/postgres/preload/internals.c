@@ -2,7 +2,6 @@
 #include "internals.h"
 
 #include <signal.h>
-#include <stdbool.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -87,19 +86,19 @@ int is_orphaned(void) { return getppid() != PostmasterPid; }
 /* PostgreSQL blocks SIGQUIT only while it handles that signal, and then exits without acknowledging anything. */
 int is_quitting(void) {
   sigset_t blocked;
-  return !sigprocmask(SIG_BLOCK, NULL, &blocked) && sigismember(&blocked, SIGQUIT);
+  return !sigprocmask(SIG_BLOCK, nullptr, &blocked) && sigismember(&blocked, SIGQUIT);
 }
 
 /* The offset of `waitLSN` differs between versions, so it is searched for. No other process waits for the same record. */
 static volatile int32_t *find_waiting_state(void) {
   uint64_t end = transaction_end();
-  if (!end || !&MyProc || !MyProc) return NULL;
+  if (!end || !&MyProc || !MyProc) return nullptr;
   for (int word = 0; word + 1 < PROC_WORDS; word++)
     if (MyProc[word] == end && (int32_t)MyProc[word + 1] == WAITING) return (volatile int32_t *)&MyProc[word + 1];
-  return NULL;
+  return nullptr;
 }
 
-int waits_for_standby(void) { return find_waiting_state() != NULL; }
+int waits_for_standby(void) { return find_waiting_state() != nullptr; }
 
 int sleeps_for_standby(void) {
   if (!&my_wait_event_info || *my_wait_event_info >> 24 != WAIT_CLASS_IPC) return 0;
@@ -162,7 +161,7 @@ int is_interrupted(void) { return &QueryCancelPending && &ProcDiePending && (Que
 int is_between_transactions(void) { return &MyDatabaseId && MyDatabaseId && !am_walsender && !IsTransactionOrTransactionBlock(); }
 int is_decoding(void) { return &MyReplicationSlot && MyReplicationSlot && MyDatabaseId; }
 int is_subscriber(void) { return &MyLogicalRepWorker && MyLogicalRepWorker; }
-uint64_t flushed_lsn(void) { return GetFlushRecPtr(NULL); }
+uint64_t flushed_lsn(void) { return GetFlushRecPtr(nullptr); }
 void load_slots(void) { StartupReplicationSlots(); }
 
 /* PostgreSQL assigns no transaction ID once the oldest one in use is 3 million short of 2^31 behind (varsup.c). */
@@ -174,7 +173,7 @@ void hold_catalog_rows(void) {
   ProcArraySetReplicationSlotXmin(0, oldest < first_normal ? first_normal : oldest, false);
 }
 
-static void leave_single_user_mode(void *unused __attribute__((unused))) { IsUnderPostmaster = true; }
+static void leave_single_user_mode(void *) { IsUnderPostmaster = true; }
 
 /* GetNewTransactionId (varsup.c) enforces the stop only under a postmaster. A process that ended with the wrong flag
    would count as crashed, so the first message resets it: that is the warning about wraparound, or any error. */
@@ -194,7 +193,7 @@ void take_reserved_transaction_id(void) {
 uint64_t *hold_wal(size_t size) {
   const uint64_t mark = 0xFEB04EA115000000;
   bool found;
-  uint64_t *words = ShmemInitStruct("XLOG Ctl", size, &found), *last_removed = NULL;
+  uint64_t *words = ShmemInitStruct("XLOG Ctl", size, &found), *last_removed = nullptr;
   XLogSetReplicationSlotMinimumLSN(mark);
   for (size_t at = 0; at + 1 < size / sizeof *words; at++)
     if (words[at] == mark) last_removed = &words[at + 1];

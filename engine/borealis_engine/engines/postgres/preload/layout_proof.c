@@ -23,7 +23,7 @@ __attribute__((constructor)) static void map_proof(void) {
   if (proof) __atomic_fetch_add(&proof->users, 1, __ATOMIC_RELAXED);
 }
 
-int has_volume(void) { return proof != NULL; }
+int has_volume(void) { return proof != nullptr; }
 int layout_proven(void) { return proof && __atomic_load_n(&proof->proven, __ATOMIC_ACQUIRE); }
 int proof_pending(void) { return proof && !layout_proven(); }
 

@@ -8,7 +8,6 @@
    and when a database is copied or moved. The replay of such a copy flushes the buffers itself (dbase_redo). */
 #include "light_checkpoints.h"
 
-#include <stdbool.h>
 #include <string.h>
 #include <sys/statvfs.h>
 

@@ -6,7 +6,6 @@
 #include "local_commits.h"
 
 #include <errno.h>
-#include <stdbool.h>
 
 #include "internals.h"
 #include "layout_proof.h"
@@ -45,7 +44,7 @@ static void note_commit(uint64_t end) {
 }
 
 /* PostgreSQL calls it before it reverts SET LOCAL. It does not keep the position of a PREPARE. */
-static void note_transaction_end(int event, void *unused __attribute__((unused))) {
+static void note_transaction_end(int event, void *) {
   if (synchronous_commit != LOCAL_FLUSH) return;
   if (event == COMMIT && GetTopTransactionIdIfAny()) note_commit(XactLastCommitEnd);
   if (event == PREPARE) note_commit(flushed_lsn());
@@ -57,7 +56,7 @@ void note_prepared_end(void) {
 
 void watch_local_commits(void) {
   if (!has_volume()) return;
-  RegisterXactCallback(note_transaction_end, NULL);
+  RegisterXactCallback(note_transaction_end, nullptr);
   SetConfigOption("borealis.durable_local_commits", "on", USERSET, DYNAMIC_DEFAULT);
 }
 

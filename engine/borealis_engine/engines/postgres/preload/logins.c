@@ -1,8 +1,6 @@
 /* Refuses clients while the instance could give them old data, and keeps connections free for administrators. */
 #include "preload.h"
 
-#include <stdbool.h>
-
 #include "dba.h"
 #include "errors.h"
 #include "internals.h"
@@ -25,7 +23,7 @@ uint32_t GetAuthenticatedUserId(void) __attribute__((weak));
    A wrong password gets this error too: its change may not be replayed yet. */
 static void refuse_unless_admitted(void) {
   enum refusal refusal = serves_user() ? judge_client() : NO_REFUSAL;
-  if (!refusal || !errstart(FATAL, NULL)) return;
+  if (!refusal || !errstart(FATAL, nullptr)) return;
   errcode(CANNOT_CONNECT_NOW);
   errmsg("the database system is starting up");
   if (refusal == STARTING) errdetail("This instance has not caught up with the volume yet.");
@@ -34,11 +32,11 @@ static void refuse_unless_admitted(void) {
 }
 
 /* The user is known only at the end of the session's first transaction, which is that of the login (InitPostgres). */
-static void refuse_unless_dba(int event, void *unused __attribute__((unused))) {
+static void refuse_unless_dba(int event, void *) {
   static bool is_checked;
   if (event != PRE_COMMIT || is_checked) return;
   is_checked = true;
-  if (is_dba(GetAuthenticatedUserId()) || !errstart(FATAL, NULL)) return;
+  if (is_dba(GetAuthenticatedUserId()) || !errstart(FATAL, nullptr)) return;
   errcode(TOO_MANY_CONNECTIONS);
   errmsg("remaining connection slots are reserved for roles with privileges of the \"" DBA "\" role");
   errfinish(__FILE__, __LINE__, __func__);
@@ -49,10 +47,10 @@ static bool takes_reserved_connection(void) {
   return &ReservedBackends && !am_walsender && serves_user() && !HaveNFreeProcs(ReservedBackends + RESERVED);
 }
 
-static void check_login(void *port __attribute__((unused)), int status __attribute__((unused))) {
+static void check_login(void *port [[maybe_unused]], int status [[maybe_unused]]) {
   refuse_unless_admitted();
   watch_local_commits();
-  if (takes_reserved_connection()) RegisterXactCallback(refuse_unless_dba, NULL);
+  if (takes_reserved_connection()) RegisterXactCallback(refuse_unless_dba, nullptr);
 }
 
 /* Extensions are loaded later, and call the hook that they find. Other programs load the library too, and have none. */

@@ -46,7 +46,7 @@ __attribute__((constructor)) static void map_mailbox(void) {
 /* Sleep unless the futex differs from `value`. Return 0 at the time `until`. */
 static int sleep_on(_Atomic uint32_t *futex, uint32_t value, uint32_t bits, int64_t until) {
   struct timespec deadline = {until / (1000 * MS), until % (1000 * MS)};
-  return !syscall(SYS_futex, futex, FUTEX_WAIT_BITSET, value, &deadline, NULL, bits) || errno == EAGAIN || errno == EINTR;
+  return !syscall(SYS_futex, futex, FUTEX_WAIT_BITSET, value, &deadline, nullptr, bits) || errno == EAGAIN || errno == EINTR;
 }
 
 /* --- the walsender */
@@ -57,7 +57,7 @@ void hurry_walsender(void) {
 
 void sleep_ms(long milliseconds) {
   hurry_walsender();
-  nanosleep(&(struct timespec){.tv_nsec = milliseconds * 1000000}, NULL);
+  nanosleep(&(struct timespec){.tv_nsec = milliseconds * 1000000}, nullptr);
 }
 
 /* Whether this is one whole XLogData, with which the walsender has caught up. */

@@ -7,7 +7,6 @@
    triggers have fired at PREPARE TRANSACTION. After an error, the abort of the (sub)transaction restores the user. */
 #include "preload.h"
 
-#include <stdbool.h>
 #include <string.h>
 
 #include "dba.h"

@@ -30,7 +30,7 @@
 
 /* Return the rest of a path that begins with `prefix`, or NULL. PostgreSQL's paths are relative to its data directory. */
 static const char *behind(const char *path, const char *prefix) {
-  return strncmp(path, prefix, strlen(prefix)) ? NULL : path + strlen(prefix);
+  return strncmp(path, prefix, strlen(prefix)) ? nullptr : path + strlen(prefix);
 }
 
 static int fail(int error) {
@@ -42,11 +42,11 @@ static int fail(int error) {
 
 int rename(const char *from, const char *to) {
   NEXT(rename);
-  const char *name = are_slots_loaded() ? behind(from, SLOTS) : NULL;
+  const char *name = are_slots_loaded() ? behind(from, SLOTS) : nullptr;
   if (name) {
     size_t size = strcspn(name, "./"); /* a slot that is being created has the directory NAME.tmp, and no state yet */
     if (!strcmp(name + size, ".tmp/state.tmp")) require_logical_level(from);
-    const char *verb = !name[size] ? "drop" : !strcmp(name + size, "/state.tmp") ? "save" : NULL;
+    const char *verb = !name[size] ? "drop" : !strcmp(name + size, "/state.tmp") ? "save" : nullptr;
     if (verb && !ask_agent(slot_table->socket, verb, name, size)) return fail(EIO);
   }
   return next(from, to);

@@ -14,7 +14,7 @@ static DIR *databases; /* the folder `base`, while such a process has it open */
 DIR *open_folder(const char *path, DIR *(*next)(const char *)) {
   if (databases && !strncmp(path, "base/", strlen("base/"))) {
     int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    DIR *present = fd < 0 ? NULL : fdopendir(fd);
+    DIR *present = fd < 0 ? nullptr : fdopendir(fd);
     if (fd >= 0 && !present) close(fd);
     return present;
   }
@@ -25,6 +25,6 @@ DIR *open_folder(const char *path, DIR *(*next)(const char *)) {
 
 int closedir(DIR *folder) {
   NEXT(closedir);
-  if (folder == databases) databases = NULL;
+  if (folder == databases) databases = nullptr;
   return next(folder);
 }

@@ -4,7 +4,6 @@
 #include "vacuum_counters.h"
 
 #include <inttypes.h>
-#include <stdbool.h>
 #include <stdio.h>
 
 #define REQUEST "borealis-vacuum-counters %u %" SCNu32 " %" SCNu32 " %" SCNd64 " %" SCNd64 " %" SCNd64

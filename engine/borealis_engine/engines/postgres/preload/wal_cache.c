@@ -76,7 +76,7 @@ static uint64_t parse_path(const char *path) {
 int is_segment(int fd) {
   char path[PATH_MAX];
   int before = errno;
-  const char *name = find_path(fd, path) ? NULL : strrchr(path, '/');
+  const char *name = find_path(fd, path) ? nullptr : strrchr(path, '/');
   int is_named_so = name && parse_name(name + 1);
   errno = before;
   return is_named_so;
@@ -175,7 +175,7 @@ static int must_wait(uint64_t number) {
 static void await_change(void) {
   uint64_t replayed = load(&table->replayed), share = load(&table->share);
   for (int left = WAITS; left && replayed == load(&table->replayed) && share >= load(&table->share); left--)
-    nanosleep(&(struct timespec){.tv_nsec = WAIT_NS}, NULL);
+    nanosleep(&(struct timespec){.tv_nsec = WAIT_NS}, nullptr);
 }
 
 /* The receiver has flushed the previous segment by now (XLogWalRcvClose, walreceiver.c), so replay can reach it. Only the
@@ -195,7 +195,7 @@ static void prepare_write(const char *path, uint64_t number) {
 /* Return the request to send to the agent for a missing segment, or NULL. "need" means that the server cannot continue without it. */
 static const char *choose_request(uint64_t number) {
   if (decodes_slot()) return "fetch";
-  if (number > load(&table->evicted)) return NULL;
+  if (number > load(&table->evicted)) return nullptr;
   return is_process("startup") || is_process("checkpointer") ? "need" : "fetch";
 }
 

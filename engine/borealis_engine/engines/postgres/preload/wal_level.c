@@ -4,7 +4,6 @@
 
 #include <fcntl.h>
 #include <libgen.h>
-#include <stdbool.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -36,7 +35,7 @@ void require_logical_level(const char *path) {
   unlink(path);
   char *copy = strdupa(path);
   rmdir(dirname(copy));
-  errstart(ERROR, NULL);
+  errstart(ERROR, nullptr);
   errcode(NOT_IN_PREREQUISITE_STATE);
   errmsg("a logical replication slot that is not temporary requires \"wal_level\" >= \"logical\"");
   errhint("Set wal_level to logical in spec.parameters, so that the slot survives a failover.");

@@ -4,7 +4,6 @@
    set again before each statement, and PostgreSQL's own checks refuse the write. */
 #include "preload.h"
 
-#include <stdbool.h>
 #include <stdlib.h>
 
 #include "internals.h"
