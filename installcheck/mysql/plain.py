@@ -2,15 +2,15 @@
 
 import getpass
 import subprocess
-import zoneinfo
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
 from borealis_engine.engines.mysql.binaries import MysqlBinaries
+from borealis_engine.engines.mysql.time_zones import find_time_zones
 
-from installcheck.source import run
+from installcheck.source import Unavailable, run
 from tests.stock_mysql import SOURCE_ACCOUNT, await_answers, serving
 
 # MySQL's defaults, but for Oracle's character set, the cluster's parameter, and speed. A test that needs a table of
@@ -29,8 +29,9 @@ def plain_server(binaries: MysqlBinaries, place: Path) -> Iterator[str]:
     mysqld.append("--secure-file-priv=NULL")  # the default of Debian's build is a folder of its package
     data = place / "admin"
     subprocess.run([*mysqld, "--initialize-insecure", f"--datadir={data}"], check=True, capture_output=True)
-    folder = next(each for each in zoneinfo.TZPATH if Path(each, "UTC").exists())
-    zones = run([binaries.path("mysql_tzinfo_to_sql"), folder], place)
+    if (folder := find_time_zones()) is None:
+        raise Unavailable("this machine has no time zones for MySQL: install the package tzdata")
+    zones = run([binaries.path("mysql_tzinfo_to_sql"), str(folder)], place)
     with serving(mysqld, data, f"{SOURCE_ACCOUNT}\nuse mysql;\n{zones}") as uri:
         await_answers(place, uri)
         yield uri

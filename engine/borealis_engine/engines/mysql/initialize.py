@@ -6,7 +6,6 @@ Invariant: the database was shut down cleanly, so it needs no redo log, and no a
 import re
 import secrets
 import shutil
-import zoneinfo
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -24,6 +23,7 @@ from borealis_engine.engines.mysql.rules import preload
 from borealis_engine.engines.mysql.series import SERIES
 from borealis_engine.engines.mysql.settings import FORMAT
 from borealis_engine.engines.mysql.sql.schema import FIRST_STATEMENTS
+from borealis_engine.engines.mysql.time_zones import find_time_zones
 from borealis_engine.instance.images.archive import pack
 from borealis_engine.instance.sql_engine.setup import InstanceSetup
 from borealis_engine.service.host.account import make_private, own
@@ -95,9 +95,9 @@ def _render_components(binaries: MysqlBinaries) -> str:
 
 def _render_time_zones(binaries: MysqlBinaries, setup: InstanceSetup) -> str:
     """Return the statements that load this machine's time zones, without their copies in posix/ and right/."""
-    folder = next((each for each in zoneinfo.TZPATH if Path(each, "UTC").exists()), None)
+    folder = find_time_zones()
     if folder is None:
         raise CommandFailed("this machine has no time zones for a new MySQL database: install the package tzdata")
-    text = LAUNCHER.run([binaries.path("mysql_tzinfo_to_sql"), folder], None, cwd=setup.data)
+    text = LAUNCHER.run([binaries.path("mysql_tzinfo_to_sql"), str(folder)], None, cwd=setup.data)
     zones = (zone for zone in _NEXT_ZONE.split(text) if "('posix/" not in zone and "('right/" not in zone)
     return "USE mysql;\n" + "".join(zones)
