@@ -23,7 +23,7 @@ static int exists(const char *path) {
   return !fstatat(AT_FDCWD, path, &info, AT_SYMLINK_NOFOLLOW);
 }
 
-/* Return the path in the data directory of the entry `name` of a folder, or NULL unless a table could have that file.
+/* Return the path in the data directory of the entry `name` of a folder, or nullptr unless a table could have that file.
    The result points into `buffer`. */
 static char *find_table_file(const char *folder, const char *name, char buffer[PATH_MAX]) {
   if (!realpath(folder, buffer) || strlen(buffer) + strlen(name) + 2 > PATH_MAX) return nullptr;

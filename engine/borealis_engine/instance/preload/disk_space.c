@@ -56,7 +56,8 @@ static int send_request(struct request request, int fd) {
   union {
     struct cmsghdr header;
     char space[CMSG_SPACE(sizeof fd)];
-  } control = {.header = {.cmsg_level = SOL_SOCKET, .cmsg_type = SCM_RIGHTS, .cmsg_len = CMSG_LEN(sizeof fd)}};
+  } control = {};
+  control.header = (struct cmsghdr){.cmsg_level = SOL_SOCKET, .cmsg_type = SCM_RIGHTS, .cmsg_len = CMSG_LEN(sizeof fd)};
   memcpy(CMSG_DATA(&control.header), &fd, sizeof fd);
   struct iovec data = {&request, sizeof request};
   struct msghdr message = {.msg_iov = &data, .msg_iovlen = 1};

@@ -112,7 +112,7 @@ static inline uint64_t *find_chain(struct map *map, uint64_t inode, uint64_t num
   return &map->table[((inode + number * 0xC2B2AE3D27D4EB4FULL) * 0x9E3779B97F4A7C15ULL >> 32) & (map->chains - 1)];
 }
 
-/* Return an extent of a file, or NULL if it is not in the map. */
+/* Return an extent of a file, or nullptr if it is not in the map. */
 static inline struct extent *find_extent(struct map *map, uint64_t inode, uint64_t number) {
   for (uint64_t place = get(find_chain(map, inode, number)); place;) {
     struct extent *extent = extent_at(map, place);

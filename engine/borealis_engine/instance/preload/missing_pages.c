@@ -98,7 +98,7 @@ static thread_local int64_t full_until;
 
 int is_disk_full(void) { return full_until && read_clock() < full_until; }
 
-/* Send a request and wait, or sleep briefly if it is NULL. Leave the call meanwhile, so the agent does not wait for it. */
+/* Send a request and wait, or sleep briefly if it is nullptr. Leave the call meanwhile, so the agent does not wait for it. */
 static int wait_outside(const struct question *question, void *content) {
   int answer = 0;
   int depth = leave_calls();

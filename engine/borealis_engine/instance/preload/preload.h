@@ -38,7 +38,7 @@ static inline int64_t read_clock(void) {
 }
 
 #pragma GCC visibility push(hidden)
-/* Map the file that an environment variable names. Return NULL if it is not set; end the process if that fails. */
+/* Map the file that an environment variable names. Return nullptr if it is not set; end the process if that fails. */
 void *map_table(const char *variable, const char *magic);
 /* Find the path of an open file. Return -1, and an empty path, if that fails. */
 int find_path(int fd, char path[PATH_MAX]);

@@ -14,6 +14,6 @@ int is_throttled(void);
 int is_volume_short(void);       /* whether the storage nodes refuse spilled pages, or soon will */
 void charge_log(uint64_t bytes); /* count log that this thread has produced */
 int owes_pause(enum pause where);
-void pause_for_log(enum pause where, int (*is_interrupted)(void)); /* the function may be NULL */
+void pause_for_log(enum pause where, int (*is_interrupted)(void)); /* the function may be nullptr */
 #pragma GCC visibility pop
 #endif

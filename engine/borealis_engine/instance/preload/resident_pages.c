@@ -309,7 +309,7 @@ static void mark_leaving(struct map *map, const struct pages *pages, uint64_t ma
   for (uint64_t word = 0; extent && word < WORDS; word++) put(&extent->bits[LEAVING * WORDS + word], pages->bits[word] & mask);
 }
 
-/* Return an extent if it could be omitted at this moment, or NULL. */
+/* Return an extent if it could be omitted at this moment, or nullptr. */
 static struct extent *find_vacant(struct map *map, const struct pages *pages) {
   struct extent *extent = pages->number ? find_extent(map, pages->inode, pages->number) : nullptr;
   for (uint64_t word = 0; extent && word < WORDS; word++)

@@ -77,7 +77,7 @@ typedef struct follower follower;
 /* `notify_fd` gets an eventfd of the library, which is readable while Python has to take the connections back. */
 follower *follower_new(int *notify_fd);
 void follower_free(follower *f);
-/* `key` has the 32 bytes with which the log from `scanned` on is encrypted, or is NULL. 0 if it is not lent. */
+/* `key` has the 32 bytes with which the log from `scanned` on is encrypted, or is nullptr. 0 if it is not lent. */
 int follower_lend(follower *f, const follower_state *state, const uint8_t *key);
 void follower_look(follower *f, follower_state *state);      /* only the positions may be used */
 void follower_take_back(follower *f, follower_state *state); /* what it points to stays until it is lent again */
@@ -104,7 +104,7 @@ void group_commit_durable(leader_state *at, double now, const double *bounds, in
 uint64_t leader_covered(const leader_state *at);
 
 /* `notify_fd` is an eventfd: the library writes to it when Python has to take the leader back. `key` has the 32
-   bytes with which the epoch's log is encrypted (encryption.log), or is NULL. */
+   bytes with which the epoch's log is encrypted (encryption.log), or is nullptr. */
 leader *leader_new(int notify_fd, const double *bounds, int count, const uint8_t *key);
 void leader_free(leader *l);
 /* `waiting` is the log [first, end), `rest` what has come from the source and begins a message. 1, or 0 if they are too

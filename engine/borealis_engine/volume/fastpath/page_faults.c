@@ -90,7 +90,7 @@ static int fetch_from(page_terms *terms, page_worker *worker, page_extent *exten
   return code;
 }
 
-/* Fetch the pages of a request into their file, or into `content` unless that is NULL. */
+/* Fetch the pages of a request into their file, or into `content` unless that is nullptr. */
 static int fetch(faults *f, page_worker *worker, const struct question *q, void *content) {
   page_extent *extent;
   int code = index_use(f->terms->index, q->inode, q->first / EXTENT_PAGES, 1, &extent);

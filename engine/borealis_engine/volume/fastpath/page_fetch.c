@@ -262,7 +262,7 @@ static int keep_table(const chunk *c, const uint8_t *data) {
 
 /* --- the storage node */
 
-/* Send a request for the first of the chunks [first, end), as many as fit. Return their end, or NULL if that fails. */
+/* Send a request for the first of the chunks [first, end), as many as fit. Return their end, or nullptr if that fails. */
 static const chunk *ask(wire *w, scratch *s, const chunk *first, const chunk *end, size_t *bytes) {
   const blob_source *source = first->layer->source;
   const chunk *c = first;
@@ -298,7 +298,7 @@ static int await_frame(wire *w, double until, size_t *size) {
   }
 }
 
-/* Return the connection for a request, or NULL. Record its blob and node in case it fails. */
+/* Return the connection for a request, or nullptr. Record its blob and node in case it fails. */
 static wire *turn_to(page_worker *worker, const request *r) {
   worker->source = r->first->layer->source;
   worker->node = r->node;

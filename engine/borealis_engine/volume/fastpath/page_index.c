@@ -74,7 +74,7 @@ void index_add_source(page_index *x, blob_source *source) {
 
 /* --- records */
 
-/* Parse one layer, except for its blob. Return where the next one begins, or NULL if it is malformed. */
+/* Parse one layer, except for its blob. Return where the next one begins, or nullptr if it is malformed. */
 static const uint8_t *parse_layer(const uint8_t *piece, const uint8_t *end, page_layer *layer) {
   if (end - piece < TREE_PIECE_HEAD) return nullptr;
   int key_size = piece[TREE_PIECE_KEY_ID] + piece[TREE_PIECE_SALT];
@@ -131,7 +131,7 @@ static void *append(char **end, const void *data, size_t size) {
 static char *append_text(char **end, const char *text) { return append(end, text, strlen(text) + 1); }
 static size_t measure_paths(const page_section *given) { return strlen(given->file) + strlen(given->path) + 2; }
 
-/* Return an extent with those of the layers that have a source, or NULL without memory. */
+/* Return an extent with those of the layers that have a source, or nullptr without memory. */
 static page_extent *allocate_extent(section *s, const page_layer *layers, size_t count) {
   size_t live = 0;
   size_t bytes = sizeof(page_extent) + measure_paths(&s->given);

@@ -23,7 +23,7 @@ struct restrictions { /* storage for an account's partial revokes; only mysqld's
   alignas(max_align_t) char opaque[256];
 };
 struct text {
-  const char *bytes; /* may be NULL if `size` is 0 */
+  const char *bytes; /* may be nullptr if `size` is 0 */
   size_t size;
 };
 

@@ -3,7 +3,7 @@
 #include "session.h"
 #include "words.h"
 
-static thread_local void *lifted; /* the security context whose restrictions are suspended and kept in `saved`, or NULL */
+static thread_local void *lifted; /* the security context whose restrictions are suspended and kept in `saved`, or nullptr */
 static thread_local struct restrictions saved;
 
 static bool is_supported(void) {

@@ -46,7 +46,7 @@ void load_slots(void);        /* from their files, as at a start. No slot may be
 void hold_catalog_rows(void); /* until PostgreSQL next computes the horizon of its slots */
 /* Assign an ID to a superuser's transaction, also past the stop before wraparound. It may raise PostgreSQL's errors. */
 void take_reserved_transaction_id(void);
-/* Keep all WAL until PostgreSQL next computes what its slots need. Return the address of `lastRemovedSegNo`, or NULL.
+/* Keep all WAL until PostgreSQL next computes what its slots need. Return the address of `lastRemovedSegNo`, or nullptr.
    `size` is the size of XLogCtl. */
 uint64_t *hold_wal(size_t size);
 /* Lower `lastRemovedSegNo` below a restored segment. A walsender refuses to read it otherwise (CheckXLogRemoved). */

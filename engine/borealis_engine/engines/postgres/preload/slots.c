@@ -28,7 +28,7 @@
 
 #define SLOTS "pg_replslot/"
 
-/* Return the rest of a path that begins with `prefix`, or NULL. PostgreSQL's paths are relative to its data directory. */
+/* Return the rest of a path that begins with `prefix`, or nullptr. PostgreSQL's paths are relative to its data directory. */
 static const char *behind(const char *path, const char *prefix) {
   return strncmp(path, prefix, strlen(prefix)) ? nullptr : path + strlen(prefix);
 }
