@@ -1,11 +1,12 @@
 """Rules for names and prose that no linter checks: unique class names, docstrings that add a fact, small classes."""
 
 import ast
+import re
 from collections import defaultdict
 
 import pytest
 
-from tests.repository import Documented, definitions
+from tests.repository import ROOT, Documented, definitions
 from tools.density import find_dense_code
 
 PACKAGES = ["engine/borealis_engine", "operator/borealis_operator", "manage/borealis_manage", "local/borealis_local"]
@@ -63,6 +64,21 @@ def test_a_line_holds_one_thought(tree: str) -> None:
 )
 def test_dense_code_is_recognized(code: str, is_dense: bool) -> None:
     assert any(find_dense_code(ast.parse(code))) is is_dense
+
+
+@pytest.mark.parametrize("tree", PACKAGES)
+def test_no_path_is_examined_by_a_method_that_hides_errors(tree: str) -> None:
+    """The programs use `service.paths`. Directory entries, local mode's state and backups have methods that raise."""
+    hiding = re.compile(r"(?<!\bentry)(?<!\bstate)(?<!\bself)\.(exists|is_dir|is_file|is_symlink)\(\)")
+    _fail_for(
+        [
+            f"{path}: {line.strip()}"
+            for path in definitions()
+            if path.is_relative_to(tree) and "testing" not in path.parts
+            for line in (ROOT / path).read_text().splitlines()
+            if hiding.search(line) and "await " not in line and "State(" not in line
+        ]
+    )
 
 
 def _fail_for(offenders: list[str]) -> None:

@@ -20,6 +20,7 @@ from typing import Any
 
 import yaml
 from borealis_engine.contract.engines import DEFAULT_ENGINE, ENGINES, MYSQL, EngineProfile
+from borealis_engine.service.paths import exists
 from borealis_manage.cli import output, status_view
 from borealis_manage.errors import CommandError
 from borealis_manage.kube.client import ApiClient, Object
@@ -109,7 +110,7 @@ def _start(engine: EngineProfile, scratch: Path) -> ApiClient:
     manifest["spec"]["backtrackWindow"] = 1
     (scratch / "cluster.yaml").write_text(yaml.safe_dump(manifest))
     with _working("starting"):
-        if Path(_state()).expanduser().exists():
+        if exists(Path(_state()).expanduser()):
             _borealis("local", "down", "--purge")  # remove any cluster left by an earlier demo with --keep
         _borealis("local", "up", "--file", str(scratch / "cluster.yaml"))
     client = connect_to(State(root=Path(_state()).expanduser()))
@@ -186,7 +187,7 @@ def _compare(writer: str, reader: str) -> str:
 def _await_commit(book: Path, *, since: float) -> None:
     deadline = time.monotonic() + FAILOVER_LIMIT_S
     while time.monotonic() < deadline:
-        if book.exists() and any(is_acked_after(line, since) for line in book.read_text().splitlines()):
+        if exists(book) and any(is_acked_after(line, since) for line in book.read_text().splitlines()):
             return
         time.sleep(0.1)
     raise DemoFailed(f"no commit was acknowledged for {FAILOVER_LIMIT_S:.0f} s")

@@ -9,6 +9,7 @@ from borealis_engine.contract.names import ENV_ENGINE_VERSION, ENV_PG_BIN
 from borealis_engine.engines.mysql.binaries import find_mysql
 from borealis_engine.engines.postgres.binaries import find_binaries
 from borealis_engine.service.host.errors import BinariesMissing
+from borealis_engine.service.paths import exists
 from borealis_manage.errors import CommandError
 
 _FINDERS: Final[Mapping[EngineProfile, Callable[[Mapping[str, str]], object]]] = {
@@ -87,7 +88,7 @@ def explain_unbuilt() -> str:
     from borealis_engine.volume import fastpath  # these would slow the start of every command
 
     libraries = (fastpath.FILE, preload.LIBRARY, LIBRARY)
-    if not (missing := [library.name for library in libraries if not library.exists()]):
+    if not (missing := [library.name for library in libraries if not exists(library)]):
         return ""
     return (
         f"Borealis was installed without {', '.join(missing)}, so a cancelled commit can become visible before it is "

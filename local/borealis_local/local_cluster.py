@@ -14,6 +14,7 @@ from typing import Any
 
 from borealis_engine.contract.dbcluster.annotations import ANNOTATION_RETENTION
 from borealis_engine.contract.names import ENV_DATA_DIR
+from borealis_engine.service.paths import exists
 from borealis_engine.testing.waiting import eventually_sync
 from borealis_manage.kube.client import ApiClient
 from borealis_manage.operations.access import find_login
@@ -209,7 +210,7 @@ class LedgerRun:
         """Wait until a commit that began after `since` (seconds since the epoch) is acknowledged."""
 
         def acked() -> bool:
-            lines = self.book.read_text().splitlines() if self.book.exists() else []
+            lines = self.book.read_text().splitlines() if exists(self.book) else []
             return any(is_acked_after(line, since) for line in reversed(lines))
 
         self.local.until(acked, "commits do not go on")

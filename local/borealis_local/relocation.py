@@ -15,6 +15,7 @@ from typing import Final
 
 from borealis_engine.contract.names import ENV_BACKUP
 from borealis_engine.contract.volume import VolumeConfig
+from borealis_engine.service.paths import exists
 from borealis_manage.errors import CommandError
 
 from borealis_local.control.provisioner import PODS, PROVISIONER, VOLUMES
@@ -51,7 +52,7 @@ def find_original(state: State) -> Path | None:
     if identity is None:
         return None
     roots = [Path(identity.root)] if identity.root else []
-    if not roots and state.database.exists():
+    if not roots and exists(state.database):
         with closing(open_store(state)) as store:
             roots = [path.parent.parent for _, path in list_volumes(store)]
     found = state.root.stat()

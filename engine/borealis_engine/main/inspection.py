@@ -15,6 +15,7 @@ from typing import Final
 from borealis_engine.contract.tables import align, describe_size, describe_time
 from borealis_engine.contract.volume import format_lsn
 from borealis_engine.main.printing import complain, indent, print_lines
+from borealis_engine.service.paths import is_dir, is_file
 from borealis_engine.storage.disk import blobs, images, journal_file, spill
 from borealis_engine.storage.disk.disk import ReadOnlyDisk
 from borealis_engine.storage.disk.errors import DiskFailed, DiskForeign, DiskUnreadable
@@ -114,7 +115,7 @@ def _read_directory(root: Path, *, digests: bool) -> Report | None:
     With `digests`, also verify the checksums of its page images and blobs.
     """
     try:
-        if not root.is_dir():
+        if not is_dir(root):
             raise DiskUnreadable(f"there is no such directory; {GIVE}")
         os.listdir(root)
         return inspect_disk(ReadOnlyDisk(root, ProgressLine(root, digests=digests)), digests=digests)
@@ -145,7 +146,7 @@ class ProgressLine:
         self._read[name] = max(upto, self._read.get(name, 0))
         if (now := self._clock()) >= self._next:
             self._next = now + PROGRESS_S
-            files = (path for folder in self._folders for path in (self._root / folder).rglob("*") if path.is_file())
+            files = (path for folder in self._folders for path in (self._root / folder).rglob("*") if is_file(path))
             total = sum(map(_measure, files))
             complain(f"read {describe_size(sum(self._read.values()))} of {describe_size(total)}, now {name}")
 

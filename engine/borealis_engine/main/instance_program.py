@@ -50,6 +50,7 @@ from borealis_engine.service.host.errors import InstanceError
 from borealis_engine.service.host.memory import memory_limit
 from borealis_engine.service.host.path_aliases import name_socket_folder
 from borealis_engine.service.host.process import reap_orphans
+from borealis_engine.service.paths import exists
 from borealis_engine.service.rest import is_resting, rest_when_idle, sleep_or_rest
 from borealis_engine.service.startup import lasting_objects
 from borealis_engine.volume.client.log.record_stream import SILENCE_S
@@ -249,7 +250,7 @@ def read_guests(environment: Environment, volume: VolumeConfig) -> dict[str, Tls
     for number, origin in enumerate(volume.origins):
         folder = environment.optional_folder(names.ENV_GUEST_TLS_DIR.format(number))
         uid = origin.config.cluster_uid
-        if folder is not None and (folder / "tls.key").exists():
+        if folder is not None and exists(folder / "tls.key"):
             found[uid] = load_tls(folder, cluster_uid=uid)
     return found
 

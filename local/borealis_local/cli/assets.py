@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Any
 
 from borealis_engine.contract.engines import MYSQL, POSTGRESQL
+from borealis_engine.service.paths import is_dir
 from borealis_manage.errors import CommandError
 
 import borealis_local
@@ -19,7 +20,7 @@ def directory(name: str) -> Path:
     package = Path(borealis_local.__file__).parent
     tree = package.parent.parent
     for candidate in (package / name, tree / _IN_THE_TREE.get(name, name)):
-        if candidate.is_dir():
+        if is_dir(candidate):
             return candidate
     raise CommandError(f"the directory {name}/ is neither in the package nor in a source tree around it")
 

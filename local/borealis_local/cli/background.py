@@ -11,6 +11,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
+from borealis_engine.service.paths import exists
 from borealis_manage.errors import CommandError
 from borealis_manage.kube.client import ApiClient
 
@@ -56,7 +57,7 @@ def start(state: State, *, operator: bool) -> ApiClient:
 
 
 def _check_objects(state: State) -> None:
-    if state.database.exists():
+    if exists(state.database):
         from borealis_local.relocation import open_store  # it imports the API server, which slows a start
 
         open_store(state).close()
@@ -131,7 +132,7 @@ def _alive(pid: int) -> bool:
 
 def _tail(state: State, lines: int = 12) -> str:
     path = state.logs / "supervisor.log"
-    text = path.read_text(errors="replace") if path.exists() else ""
+    text = path.read_text(errors="replace") if exists(path) else ""
     tail = text.splitlines()[-lines:]
     if shutil.disk_usage(state.root).free < FULL:
         tail.append(f"the disk of {state.root} is full: free some space there")

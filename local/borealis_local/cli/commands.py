@@ -12,6 +12,7 @@ from typing import Annotated, Any
 import typer
 from borealis_engine.contract.engines import DEFAULT_ENGINE, ENGINES, EngineProfile
 from borealis_engine.contract.quantities import parse_bytes
+from borealis_engine.service.paths import exists
 from borealis_manage.cli import output
 from borealis_manage.cli.options import StateOption, TimeoutOption, UnaskedYesOption
 from borealis_manage.errors import CommandError, RequestFailed
@@ -286,7 +287,7 @@ def kubeconfig(state: StateOption = None) -> None:
       export KUBECONFIG=$(borealis local kubeconfig)
     """
     where = state_of(state)
-    if not where.kubeconfig.exists():
+    if not exists(where.kubeconfig):
         raise CommandError("there is no kubeconfig yet: start with `borealis local up`")
     if original := _find_original(where):
         raise CommandError(f"the kubeconfig of this copy still leads to {original}: run `borealis local up` first")

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
 
+from borealis_engine.service.paths import is_dir
 from borealis_manage.errors import CommandError
 
 from borealis_local.errors import DocumentError
@@ -52,9 +53,9 @@ def _name(path: Path) -> str:
 
 def _list_files(path: Path) -> list[Path]:
     try:
-        if path == STDIN or not path.is_dir():
+        if path == STDIN or not is_dir(path):
             return [path]
-        files = sorted(file for file in path.iterdir() if file.suffix in SUFFIXES and not file.is_dir())
+        files = sorted(file for file in path.iterdir() if file.suffix in SUFFIXES and not is_dir(file))
     except OSError as error:
         raise CommandError(f"cannot read {path}: {error.strerror}") from error
     if not files:

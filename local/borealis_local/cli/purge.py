@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import closing
 from pathlib import Path
 
+from borealis_engine.service.paths import exists, is_dir, is_file, is_symlink
 from borealis_manage.errors import CommandError
 
 from borealis_local.control.provisioner import PODS
@@ -24,7 +25,7 @@ def purge(state: State) -> list[Path]:
 
     Local mode must be stopped. Raise CommandError if the directory does not belong to local mode.
     """
-    if not state.root.exists() or (state.root.is_dir() and not any(state.root.iterdir())):
+    if not exists(state.root) or (is_dir(state.root) and not any(state.root.iterdir())):
         return []
     if not state.exists():
         raise CommandError(f"{state.root} is not a state directory of borealis local; not removed")
@@ -42,24 +43,24 @@ def _delete(state: State) -> list[Path]:
     _remove(state, directories=pods, files=list(_find_files(state)))
     _remove(state, directories=_find_named_directories(state), files=state.files)
     for folder in (*state.logs.glob("*_*"), *state.folders):
-        if _is_direct(folder, state) and folder.is_dir() and not any(folder.iterdir()):
+        if _is_direct(folder, state) and is_dir(folder) and not any(folder.iterdir()):
             folder.rmdir()
-    folders = [folder for folder in state.folders if folder.exists()]
+    folders = [folder for folder in state.folders if exists(folder)]
     if not folders:  # else the mark stays, and lets `up` use them again
         state.mark.unlink()
-    opened = [folder for folder in folders if not folder.is_symlink() and folder.is_dir()]
+    opened = [folder for folder in folders if not is_symlink(folder) and is_dir(folder)]
     left = {path for folder in (state.root, *opened) for path in folder.iterdir()} - {state.mark, *opened}
-    if not left and not state.root.is_symlink() and not state.root.is_mount():
+    if not left and not is_symlink(state.root) and not state.root.is_mount():
         state.root.rmdir()
     return sorted(left)
 
 
 def _remove(state: State, *, directories: Iterable[Path] = (), files: Iterable[Path] = ()) -> None:
     for directory in directories:
-        if _is_direct(directory, state) and directory.is_dir():
+        if _is_direct(directory, state) and is_dir(directory):
             shutil.rmtree(directory)
     for file in files:
-        if _is_direct(file, state) and file.is_file():
+        if _is_direct(file, state) and is_file(file):
             file.unlink()
 
 
@@ -74,7 +75,7 @@ def _find_named_directories(state: State) -> list[Path]:
     If that database is lost, the result is empty, because a volume's directory then cannot be distinguished from a
     folder that the user created.
     """
-    if not _is_direct(state.database, state) or not state.database.is_file():
+    if not _is_direct(state.database, state) or not is_file(state.database):
         return []
     try:
         with closing(Store(state.database)) as store:

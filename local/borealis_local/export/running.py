@@ -20,6 +20,7 @@ from borealis_engine.offsite.export.destination import Destination
 from borealis_engine.offsite.export.procedure import Exported, ExportRequest, export_backup
 from borealis_engine.service.heap import map_large_blocks, share_one_heap
 from borealis_engine.service.host.errors import BinariesMissing, PlaceUnusable, SpecInvalid
+from borealis_engine.service.paths import exists
 from borealis_engine.volume.encryption.ring import KeyRing
 from borealis_manage.errors import InvalidArgument, InvalidState, NotInstalled, OperationFailed
 from borealis_manage.operations.export.source import ExportSource
@@ -104,9 +105,9 @@ def run_export(
 
 def _explain_failure(error: Exception, destination: Destination) -> OperationFailed:
     """Return the failure of a recovery. If this machine is at fault, its remedy replaces that of the error."""
-    has_log = destination.log.exists() and destination.log.stat().st_size > 0
+    has_log = exists(destination.log) and destination.log.stat().st_size > 0
     problem = str(error)
-    if destination.log.exists() and shutil.disk_usage(destination.path).free < FULL:
+    if exists(destination.log) and shutil.disk_usage(destination.path).free < FULL:
         problem = f"{problem.partition('; name ')[0]}. The disk of {destination.path} is full: free space"
     elif has_log and WITHOUT_LZ4 in destination.log.read_bytes():
         problem = "this PostgreSQL was built without LZ4, which the WAL needs: install another build"

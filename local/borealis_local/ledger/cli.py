@@ -12,6 +12,7 @@ from typing import Annotated, Any, Final
 
 import typer
 from borealis_engine.contract.text import escape
+from borealis_engine.service.paths import exists
 from borealis_manage.cli.options import parse_seconds
 
 from borealis_local.ledger import clients
@@ -54,7 +55,7 @@ def run(
 
     The command runs until SIGTERM or Ctrl-C, or until --seconds have passed.
     """
-    if book.exists():
+    if exists(book):
         raise typer.BadParameter(f"{book} exists: name a new file, or remove it", param_hint="--book")
     _run_or_exit(_run(url, book, clients_, seconds, deadline, clients_ / rate if rate else 0))
     _, entries = _read(book)

@@ -21,6 +21,8 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
+from borealis_engine.service.paths import exists
+
 IMAGE: Final = "disk.ext4"
 ENV_XFS: Final = "BOREALIS_TEST_XFS"  # for tests: new volumes get XFS instead of ext4, and cannot be enlarged
 TMPFS_SHARE: Final = 16  # a tmpfs takes at most this fraction of the machine's memory
@@ -75,13 +77,13 @@ def prepare_disk(directory: Path, size: int) -> Disk | None:
     This function blocks, and raises OSError if an external program fails.
     """
     image = directory / IMAGE
-    if not image.exists() and size >= shutil.disk_usage(directory).free:
+    if not exists(image) and size >= shutil.disk_usage(directory).free:
         return None
     file_system = choose_file_system(size)
     if file_system is None:
         return None
     if file_system is FileSystem.EXT4:
-        if image.exists():
+        if exists(image):
             _enlarge(image, size)
         elif any(path != _draft(image) for path in directory.iterdir()):
             return None  # the volume is in use as a plain directory, and a mount would hide its files

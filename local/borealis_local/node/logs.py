@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from aiohttp import web
+from borealis_engine.service.paths import exists
 
 from borealis_local.errors import bad_request
 
@@ -35,7 +36,7 @@ class LogPosition:
 def open_log(path: Path) -> tuple[int, LogPosition]:
     """Open a container's log file for appending. Return the descriptor, and the position at which new output begins."""
     path.parent.mkdir(parents=True, exist_ok=True)
-    if path.exists() and path.stat().st_size > KEEP_BYTES:
+    if exists(path) and path.stat().st_size > KEEP_BYTES:
         path.replace(_set_aside(path))
     descriptor = os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
     found = os.fstat(descriptor)
@@ -50,7 +51,7 @@ def read_run(path: Path, start: LogPosition, following: LogPosition | None) -> b
     """Return the log output of one run of a container, from `start` up to the `following` run, if there is one."""
     end = following.offset if following and following.inode == start.inode else None
     for file in (path, _set_aside(path)):
-        if file.exists() and file.stat().st_ino == start.inode:
+        if exists(file) and file.stat().st_ino == start.inode:
             return file.read_bytes()[start.offset : end]
     return b""
 
@@ -97,8 +98,8 @@ def _parse(query: Mapping[str, str], name: str, parse: Callable[[str], int]) -> 
         raise bad_request(f"{name} is invalid: {error}") from error
 
 
-async def serve_log(request: web.Request, path: Path, exists: Callable[[], bool]) -> web.StreamResponse:
-    """Respond with a log file. With `follow`, stream it until the pod no longer `exists` or the client disconnects."""
+async def serve_log(request: web.Request, path: Path, pod_exists: Callable[[], bool]) -> web.StreamResponse:
+    """Respond with a log file. With `follow`, stream it until the pod no longer exists or the client disconnects."""
     query = LogQuery(request.query)
     content, position = _read_from(path, LogPosition(inode=0, offset=0), whole_lines=query.follow)
     if not query.follow:
@@ -110,7 +111,7 @@ async def serve_log(request: web.Request, path: Path, exists: Callable[[], bool]
         going = True
         while going and request.transport and not request.transport.is_closing():
             await asyncio.sleep(POLL_S)
-            going = exists()
+            going = pod_exists()
             content, position = _read_from(path, position, whole_lines=going)
             await response.write(query.render_new(content))
     return response

@@ -11,6 +11,8 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
+from borealis_engine.service.paths import exists, is_dir, is_file, is_symlink
+
 from borealis_local.errors import PodError
 from borealis_local.machinery.claims import claim_name
 from borealis_local.state import write_private
@@ -27,9 +29,9 @@ def pod_directory(pods: Path, pod: Object) -> Path:
 
 def is_pod_directory(path: Path) -> bool:
     """Return whether `path` looks like a pod's directory: named by 8 hex digits, with only numbered subdirectories."""
-    if path.is_symlink() or not path.is_dir() or not re.fullmatch("[0-9a-f]{8}", path.name):
+    if is_symlink(path) or not is_dir(path) or not re.fullmatch("[0-9a-f]{8}", path.name):
         return False
-    return all(volume.name.isdigit() and volume.is_dir() for volume in path.iterdir())
+    return all(volume.name.isdigit() and is_dir(volume) for volume in path.iterdir())
 
 
 def prepare_volumes(pod: Object, directory: Path, *, find: Find, claim_path: FindPath) -> dict[str, Path]:
@@ -103,11 +105,11 @@ def write_files(path: Path, files: Mapping[str, bytes]) -> None:
         if ".." in target.parts or not target.is_relative_to(path):
             raise PodError("CreateContainerConfigError", f"the key {name!r} is not a valid file name")
         target.parent.mkdir(parents=True, exist_ok=True)
-        if target.exists() and target.read_bytes() == content:
+        if exists(target) and target.read_bytes() == content:
             continue
         write_private(target, content)
     for stale in path.iterdir():
-        if stale.is_file() and stale.name not in files:
+        if is_file(stale) and stale.name not in files:
             stale.unlink()
 
 
@@ -117,7 +119,7 @@ def container_mounts(container: Object, volumes: Mapping[str, Path]) -> dict[str
     for mount in container.get("volumeMounts", ()):
         base = volumes[mount["name"]]
         path = base / mount["subPath"] if mount.get("subPath") else base
-        if mount.get("subPath") and not path.exists():
+        if mount.get("subPath") and not exists(path):
             path.mkdir(parents=True)
         found[mount["mountPath"]] = path
     return found

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from borealis_engine.contract.names import GATEWAY_PORT
+from borealis_engine.service.paths import exists
 from borealis_engine.testing.waiting import eventually_sync
 
 from borealis_local.local_cluster import RECOVERY_S, LocalCluster
@@ -124,7 +125,7 @@ class GlobalDatabase:
         """Copy the logs of both regions to a folder that outlives them, and return a sentence that names it."""
         kept = Path(tempfile.mkdtemp(prefix="borealis-regions-"))
         for region in self.regions:
-            if region.logs.exists():
+            if exists(region.logs):
                 shutil.copytree(region.logs, kept / region.name)
         return f"the logs of both regions are in {kept}"
 

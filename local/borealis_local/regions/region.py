@@ -15,6 +15,7 @@ from typing import Any, Final
 from urllib.parse import urlencode
 
 from borealis_engine.service.host.signals import signal_all
+from borealis_engine.service.paths import exists
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations.access import find_login
 from borealis_manage.operations.clusters import cluster_path, render_object
@@ -150,6 +151,6 @@ class Region:
             if each["type"].startswith("Global") or each["status"] != "True":
                 lines.append(f"{each['type']}={each['status']} {each.get('reason')}: {each.get('message')}")
         for log in (self.logs / "operator.log", self.logs / f"default_{place.get('gateway')}/gateway.log"):
-            if log.exists():
+            if exists(log):
                 lines += [f"{log.name}:", log.read_text(errors="replace")[-TAIL:]]
         return "\n".join(lines)

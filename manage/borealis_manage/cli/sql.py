@@ -13,6 +13,7 @@ from typing import Annotated
 
 import typer
 from borealis_engine.contract.engines import MYSQL
+from borealis_engine.service.paths import is_file
 
 from borealis_manage import programs, sql_files
 from borealis_manage.cli import output, sql_programs
@@ -162,7 +163,7 @@ def run_client(
     """
     for name in ("PGSERVICE", "PGHOSTADDR"):  # libpq would prefer them to the login's host, and send the password there
         os.environ.pop(name, None)
-    if script and script.is_file():  # a pipe can be read only once
+    if script and is_file(script):  # a pipe can be read only once
         with script.open("rb") as file:
             if what := sql_files.explain_form(file.read(sql_files.HEAD_BYTES), login.engine):
                 raise CommandError(f"{script} {what}")

@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 
 import urllib3
 from aiohttp import web
+from borealis_engine.service.paths import is_file
 from borealis_engine.service.trust import make_client_context
 from kubernetes.client import Configuration
 
@@ -67,7 +68,7 @@ def main() -> None:
     parser.add_argument("--address", help="address to listen on; default: all")
     parser.add_argument("--port", type=int, default=PORT)
     given = parser.parse_args()
-    if not given.ca_file.is_file():
+    if not is_file(given.ca_file):
         sys.exit(f"borealis-console: --ca-file: there is no file {given.ca_file}")
     urls = given.url or [f"http://{host}:{given.port}" for host in ("localhost", "127.0.0.1")]
     console = make_shared_console(given.server, given.ca_file, urls, given.prometheus_url)

@@ -4,6 +4,7 @@ import os
 from pathlib import Path
 from typing import Any
 
+from borealis_engine.service.paths import exists
 from borealis_engine.service.trust import make_client_context
 
 from borealis_manage.errors import CommandError
@@ -18,7 +19,7 @@ def connect(*, kubeconfig: Path | None = None, context: str = "", namespace: str
 
     The order of precedence is `kubeconfig`, $KUBECONFIG, ~/.kube/config, and the pod's service account.
     """
-    if kubeconfig and not kubeconfig.expanduser().exists():
+    if kubeconfig and not exists(kubeconfig.expanduser()):
         raise CommandError(f"the kubeconfig {kubeconfig} does not exist: correct --kubeconfig")
     named = str(kubeconfig or os.environ.get("KUBECONFIG", ""))
     paths = named or DEFAULT_KUBECONFIG

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import yaml
+from borealis_engine.service.paths import is_file
 
 from borealis_manage.errors import CommandError
 
@@ -71,7 +72,7 @@ def _read(path: Path) -> dict[str, Any]:
         raise CommandError(f"cannot use the kubeconfig {path} ({reason}): {REMEDY}") from None
     if not isinstance(config, dict) or not all(_is_section(config, kind) for kind in ("cluster", "context", "user")):
         raise CommandError(f"cannot use the kubeconfig {path} (it is something else): {REMEDY}")
-    if config and not path.is_file():  # the kubernetes package reads it a second time
+    if config and not is_file(path):  # the kubernetes package reads it a second time
         raise CommandError(f"cannot use the kubeconfig {path} (it is a pipe): save it as a file")
     return config
 
@@ -87,7 +88,7 @@ def _is_section(config: dict[str, Any], kind: str) -> bool:
 def is_in_pod() -> bool:
     """Return whether this process runs in a pod that has a service account's token."""
     address = all(os.environ.get(f"KUBERNETES_SERVICE_{part}") for part in ("HOST", "PORT"))
-    return address and (SERVICE_ACCOUNT / "token").is_file()
+    return address and is_file(SERVICE_ACCOUNT / "token")
 
 
 def find_default_namespace() -> str:
@@ -95,4 +96,4 @@ def find_default_namespace() -> str:
     if not is_in_pod():
         return DEFAULT_NAMESPACE
     file = SERVICE_ACCOUNT / "namespace"
-    return os.environ.get("POD_NAMESPACE") or (file.read_text().strip() if file.is_file() else "") or DEFAULT_NAMESPACE
+    return os.environ.get("POD_NAMESPACE") or (file.read_text().strip() if is_file(file) else "") or DEFAULT_NAMESPACE

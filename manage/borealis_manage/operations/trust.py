@@ -19,6 +19,7 @@ from urllib.parse import quote, urlencode, urlsplit
 
 from borealis_engine.contract.engines import DEFAULT_ENGINE, MYSQL, EngineProfile
 from borealis_engine.contract.trust_anchors import mark_anchors
+from borealis_engine.service.paths import is_file
 
 from borealis_manage.errors import (
     InvalidArgument,
@@ -122,7 +123,7 @@ def _update_file(file: Path, content: bytes) -> None:
     Symbolic links and the mode are preserved, and so is the owner if this user may set it. A file that cannot be
     replaced, such as a bind mount or a file in a read-only directory, is overwritten in place.
     """
-    if file.is_file() and file.read_bytes() == content:
+    if is_file(file) and file.read_bytes() == content:
         return
     try:
         _replace_file(Path(os.path.realpath(file)), content)
@@ -136,7 +137,7 @@ def _replace_file(file: Path, content: bytes) -> None:
     with TemporaryDirectory(dir=file.parent, prefix=".") as folder:
         draft = Path(folder, file.name)
         draft.write_bytes(content)
-        if file.is_file():
+        if is_file(file):
             old = file.stat()
             draft.chmod(old.st_mode)
             if draft.stat().st_uid != old.st_uid and os.geteuid() == 0:

@@ -16,6 +16,7 @@ from borealis_engine.contract.engines import MYSQL
 from borealis_engine.contract.names import ENV_ENGINE_VERSION, ENV_MYSQL_BIN
 from borealis_engine.service.host.errors import BinariesMissing
 from borealis_engine.service.host.installed import ask_once
+from borealis_engine.service.paths import exists
 
 PREPARED: Final = Path(__file__).parents[4] / ".programs" / "mysql" / "bin"  # in a checkout
 _VERSION: Final = re.compile(r"\bVer ((\d+\.\d+)\.\d+)(?!\S*MariaDB)")
@@ -33,7 +34,7 @@ class MysqlBinaries:
         """Return the path of a program. Packages put mysqld into sbin, and the others into bin."""
         here = self.directory / program
         beside = self.directory.with_name("bin") / program
-        return str(beside if beside.exists() and not here.exists() else here)
+        return str(beside if exists(beside) and not exists(here) else here)
 
 
 def find_mysql(environment: Mapping[str, str]) -> MysqlBinaries:

@@ -12,6 +12,7 @@ from typing import Final
 
 from borealis_engine.contract.mysql_parameters import AT_CREATION
 from borealis_engine.service.host.errors import CommandFailed
+from borealis_engine.service.paths import exists
 
 FILE: Final = "borealis.options"  # JSON: the values by name
 GENERATES_KEYS: Final = "sql_generate_invisible_primary_key"
@@ -61,7 +62,7 @@ def write_creation_options(data: Path, options: Mapping[str, str]) -> None:
 
 def read_creation_options(data: Path) -> dict[str, str]:
     """Return the mysqld options that were fixed at database creation; empty if the data directory records none."""
-    return dict(json.loads((data / FILE).read_text())) if (data / FILE).exists() else {}
+    return dict(json.loads((data / FILE).read_text())) if exists(data / FILE) else {}
 
 
 def _normalize(name: str, value: str) -> str:

@@ -20,6 +20,7 @@ from borealis_engine.instance.images.starting_image import StartingImage
 from borealis_engine.instance.sql_engine.setup import InstanceSetup, ServerConfiguration
 from borealis_engine.instance.sql_engine.values import Vetted
 from borealis_engine.service.host.errors import BinariesMissing
+from borealis_engine.service.paths import exists
 from borealis_engine.volume.client.log.log_format import LogFormat, Relocation
 from borealis_engine.volume.client.log.record_stream import RecordStream
 from borealis_engine.volume.proto.image import Image
@@ -35,7 +36,7 @@ class MysqlEngine:
 
         Without those libraries, commits would not wait until they are durable on the volume.
         """
-        if missing := [each.name for each in (preload.LIBRARY, plugin.LIBRARY) if not each.exists()]:
+        if missing := [each.name for each in (preload.LIBRARY, plugin.LIBRARY) if not exists(each)]:
             raise BinariesMissing(
                 f"MySQL needs {' and '.join(missing)}, which this installation of Borealis lacks: install a C compiler "
                 "(apt-get install gcc libc6-dev libssl-dev libzstd-dev), then Borealis again"

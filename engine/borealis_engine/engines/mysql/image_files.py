@@ -16,6 +16,7 @@ from crc32c import crc32c
 from borealis_engine.engines.mysql.settings import BINLOG, HOT_PAGES, PID_FILE, REDO, RELAY_LOG, TEMPORARY
 from borealis_engine.instance.images.file_rules import FileRules
 from borealis_engine.service.host.disk_space import DiskSpace
+from borealis_engine.service.paths import exists
 from borealis_engine.volume.proto.image import Image
 
 INNODB_PAGE: Final = 16 << 10
@@ -117,7 +118,7 @@ def is_of_other_version(data: Path, version: str) -> bool:
     """Return whether mysqld `version` will upgrade the data directory at startup, not having opened it before."""
     history = data / "mysql_upgrade_history"
     spellings = (f'"{version}"', f'"{version}-')  # a distribution's build has a suffix
-    return history.exists() and not any(each in history.read_text() for each in spellings)
+    return exists(history) and not any(each in history.read_text() for each in spellings)
 
 
 def has_space_for_all(data: Path) -> bool:

@@ -75,6 +75,7 @@ from borealis_engine.service.host.account import make_private, own
 from borealis_engine.service.host.disk_space import DiskSpace
 from borealis_engine.service.host.errors import ServerDied, StartFailed, StatementFailed
 from borealis_engine.service.host.process import STOP_GRACE_S
+from borealis_engine.service.paths import exists
 from borealis_engine.volume.client.log.record_stream import RecordStream
 from borealis_engine.volume.client.members import Members
 from borealis_engine.volume.transport.tasks import start_task, stop_tasks
@@ -348,7 +349,7 @@ class MysqlServer:
         sessions = self.sessions
         process = self.process
         until = time.monotonic() + START_S
-        while not (self._data / settings.PID_FILE).exists():  # it is written just before the server accepts sessions
+        while not exists(self._data / settings.PID_FILE):  # it is written just before the server accepts sessions
             if not process.alive:
                 raise ServerDied(f"MySQL ended with {process.died.result()}")
             if time.monotonic() > until:

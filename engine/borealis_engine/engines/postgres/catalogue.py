@@ -26,6 +26,7 @@ from borealis_engine.service.host.account import make_private
 from borealis_engine.service.host.errors import CommandFailed
 from borealis_engine.service.host.installed import ask_once
 from borealis_engine.service.host.memory import memory
+from borealis_engine.service.paths import exists
 
 UNFIT: Final[Mapping[str, str]] = {  # parameters with which nobody could connect, or no reader could follow
     "pre_auth_delay": "it is for developers of PostgreSQL and delays every connection",
@@ -84,7 +85,7 @@ class Catalogue:
         installation = find_installation(self._binaries)
         names = (name for name in split_libraries(libraries) if name and "/" not in name)
         missing = (n for n in names if not (installation.has_library(n) or installation.has_library(f"plugins/{n}")))
-        return next(missing, "") if installation.libraries.exists() else ""
+        return next(missing, "") if exists(installation.libraries) else ""
 
     def _complaint(self, scratch: Path, parameters: Mapping[str, str]) -> str:
         """Have `postgres -C` parse only these parameters. Return its error message, or an empty string."""

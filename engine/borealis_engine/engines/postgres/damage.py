@@ -7,6 +7,7 @@ from typing import Final
 
 from borealis_engine.engines.postgres.image_files import SEGMENT_PAGES
 from borealis_engine.instance.sql_engine.damage import MOST, DamagedPage, Harm
+from borealis_engine.service.paths import exists
 from borealis_engine.volume.proto.pages import PAGE
 
 # ERRCODE_DATA_CORRUPTED of bufmgr.c and storage.c. PostgreSQL 18 reads several pages at once, and quotes the path
@@ -34,4 +35,4 @@ def find_invalid_pages(text: str, data: Path) -> Iterator[DamagedPage]:
 
 
 def _find_harm(data: Path, relation: str) -> Harm:
-    return Harm.UNLOGGED if (data / f"{relation}_init").exists() else Harm.LOGGED
+    return Harm.UNLOGGED if exists(data / f"{relation}_init") else Harm.LOGGED

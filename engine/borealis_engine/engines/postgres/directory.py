@@ -22,6 +22,7 @@ from borealis_engine.engines.postgres.settings import (
 )
 from borealis_engine.instance.sql_engine.setup import BY_PASSWORD, Admission
 from borealis_engine.service.host.account import Account, own_name
+from borealis_engine.service.paths import exists
 from borealis_engine.volume.core.messages import History
 
 STANDBY_SIGNAL: Final = "standby.signal"
@@ -87,7 +88,7 @@ def write_histories(data: Path, files: Iterable[tuple[str, bytes]], *, account: 
     blank: Path | None = None
     for name, content in files:
         target = data / WAL_DIRECTORY / name
-        if target.exists():
+        if exists(target):
             continue
         if content or blank is None or not _linked(blank, target):
             put_file(target, content, account)
@@ -123,7 +124,7 @@ def read_history(data: Path, timeline: Epoch) -> tuple[int, Lsn]:
 
 def startable(data: Path) -> bool:
     """Return whether `data` contains `standby.signal`. PostgreSQL must never be started there except as a standby."""
-    return (data / STANDBY_SIGNAL).exists()
+    return exists(data / STANDBY_SIGNAL)
 
 
 def put_file(target: Path, content: bytes, account: Account | None) -> None:

@@ -69,6 +69,7 @@ from borealis_engine.service.host.account import own
 from borealis_engine.service.host.disk_space import DiskSpace
 from borealis_engine.service.host.errors import AttachFailed, CommandFailed, ServerDied, StartFailed
 from borealis_engine.service.host.process import STOP_GRACE_S
+from borealis_engine.service.paths import exists
 from borealis_engine.volume.client.log.record_stream import RecordStream
 from borealis_engine.volume.client.members import Members
 from borealis_engine.volume.transport.tasks import start_task, stop_tasks
@@ -350,8 +351,8 @@ class PostgresServer:
         setup = self._setup
         given_up = asyncio.Event()
         rules = WriterRules(setup.run, self._data) if shared_lease.VARIABLE in variables else None
-        is_recovering = self.file.current.purpose is Purpose.RECOVERY and LIBRARY.exists()  # for `with_transaction_id`
-        if rules or is_recovering or (is_available() and LIBRARY.exists()) or slot_library.VARIABLE in variables:
+        is_recovering = self.file.current.purpose is Purpose.RECOVERY and exists(LIBRARY)  # for `with_transaction_id`
+        if rules or is_recovering or (is_available() and exists(LIBRARY)) or slot_library.VARIABLE in variables:
             variables = preload({**variables, **(rules.environment if rules else {})})
         program = self._binaries.path("postgres")
         on_given_up = partial(loop.call_soon_threadsafe, given_up.set)
@@ -439,7 +440,7 @@ def _prepare_slots(
     is missing.
     """
     keeps_slots = shared_lease.VARIABLE in environment or server.configuration.purpose is Purpose.IMAGES
-    if not (keeps_slots and LIBRARY.exists()):
+    if not (keeps_slots and exists(LIBRARY)):
         return None
     library = slot_library.SlotLibrary(setup.run)
     return LastingSlots(server.sql_address, library, server.feed.records, data, setup.account)

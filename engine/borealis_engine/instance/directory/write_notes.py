@@ -20,6 +20,7 @@ from typing import Final
 from borealis_engine.instance.preload import LIBRARY
 from borealis_engine.service.host.disk_space import DiskSpace
 from borealis_engine.service.host.path_aliases import name_library
+from borealis_engine.service.paths import exists
 from borealis_engine.volume.proto.pages import EXTENT_PAGES
 
 VARIABLE: Final = "BOREALIS_WRITE_NOTES"  # names the table's file to the library
@@ -89,7 +90,7 @@ class WriteNotes:
     @property
     def environment(self) -> Mapping[str, str]:
         """Return the environment variables that enable write tracking; empty if the preloaded library is not built."""
-        if not LIBRARY.exists() or MAGIC not in LIBRARY.read_bytes():
+        if not exists(LIBRARY) or MAGIC not in LIBRARY.read_bytes():
             return {}
         return {"LD_PRELOAD": name_library(LIBRARY), VARIABLE: str(self._file)}
 

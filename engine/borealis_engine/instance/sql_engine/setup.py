@@ -18,6 +18,7 @@ from borealis_engine.service.host.account import Account, make_private, own_name
 from borealis_engine.service.host.directories import list_kept, spread
 from borealis_engine.service.host.errors import PlaceUnusable
 from borealis_engine.service.host.process import end_all_in
+from borealis_engine.service.paths import exists
 
 MIB: Final = 1 << 20
 DEFAULT_BUFFERS: Final = 128 * MIB
@@ -137,7 +138,7 @@ def _is_loopback(address: str) -> bool:
     if address == "::1":
         return True
     table = Path("/proc/net/if_inet6")
-    rows = table.read_text().splitlines() if table.exists() else []
+    rows = table.read_text().splitlines() if exists(table) else []
     digits = IPv6Address(address).packed.hex()
     return any(row.startswith(digits) and row.endswith(" lo") for row in rows)
 

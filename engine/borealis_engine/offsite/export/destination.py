@@ -16,6 +16,7 @@ from borealis_engine.offsite.export.durability import replace_file, sync_file_sy
 from borealis_engine.service.host.account import Account, make_private, own, require_reachable
 from borealis_engine.service.host.errors import PlaceUnusable
 from borealis_engine.service.host.process import end_all_in
+from borealis_engine.service.paths import exists, is_dir
 
 STAGING: Final = ".borealis-export"
 IGNORED: Final = frozenset({STAGING, "lost+found"})
@@ -36,10 +37,10 @@ class Destination:
 
     def require_empty(self) -> None:
         """Raise PlaceUnusable if the directory has anything other than an unfinished export."""
-        existing = next(path for path in (self.path, *self.path.parents) if path.exists())
-        if not existing.is_dir():
+        existing = next(path for path in (self.path, *self.path.parents) if exists(path))
+        if not is_dir(existing):
             raise PlaceUnusable(f"{existing} is not a directory: choose another path")
-        if existing != self.path or self._result.exists():
+        if existing != self.path or exists(self._result):
             return
         if names := sorted({*os.listdir(self.path)} - IGNORED):
             raise PlaceUnusable(f"{self.path} is not empty (it has {names[0]}): choose an empty or a new directory")
@@ -81,7 +82,7 @@ class Destination:
 
     def publish(self) -> None:
         """Move the complete files into the user's directory. It may be repeated after an interruption."""
-        for entry in sorted(self.data.iterdir()) if self.data.exists() else ():
+        for entry in sorted(self.data.iterdir()) if exists(self.data) else ():
             entry.rename(self.path / entry.name)
         sync_file_system(self.path)
         shutil.rmtree(self._staging)

@@ -28,6 +28,7 @@ from borealis_engine.offsite.export.durability import replace_file, sync_file_sy
 from borealis_engine.service.host.directories import read_boot_id
 from borealis_engine.service.host.disk_space import DiskSpace
 from borealis_engine.service.host.errors import DiskTooSmall
+from borealis_engine.service.paths import exists
 from borealis_engine.volume.proto.pages import EXTENT, PAGE
 from borealis_engine.volume.proto.tree import count_extents
 
@@ -53,7 +54,7 @@ class Download:
         self.path = path
         self._state_file = state_file
         self._tell = tell
-        self._state = DownloadState.from_json(state_file.read_bytes()) if state_file.exists() else DownloadState()
+        self._state = DownloadState.from_json(state_file.read_bytes()) if exists(state_file) else DownloadState()
 
     @property
     def image(self) -> str:
@@ -77,7 +78,7 @@ class Download:
         self._tell("starting the recovery")
 
     def _start_over(self, image: str) -> None:
-        if self.path.exists():
+        if exists(self.path):
             shutil.rmtree(self.path)
         self.path.mkdir(mode=0o700)
         sync_file_system(self.path)

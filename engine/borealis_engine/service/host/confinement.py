@@ -18,6 +18,7 @@ from typing import Final
 from borealis_engine.service.host import landlock
 from borealis_engine.service.host.landlock import FileAccess
 from borealis_engine.service.host.libc import LIBC, require_success
+from borealis_engine.service.paths import exists
 
 ENFORCED: Final = "enforced"
 OFF: Final = "off"
@@ -41,7 +42,7 @@ class Confinement:
         everything = FileAccess.READ_FILE | FileAccess.WRITE_FILE | FileAccess.CHANGE_ENTRIES | FileAccess.REFER
         if self.abi >= TRUNCATE_ABI:
             everything |= FileAccess.TRUNCATE
-        hidden = {path.resolve() for path in self.hidden if path.exists()}
+        hidden = {path.resolve() for path in self.hidden if exists(path)}
         ruleset = landlock.create_ruleset(everything)
         try:
             for path in _list_beside(Path("/"), hidden):

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from borealis_engine.service.host.errors import PlaceUnusable
+from borealis_engine.service.paths import exists
 
 # Bytes of a folder for sockets: 107 of sun_path, less a restoration's subfolder and the socket's own name
 LONGEST_FOLDER: Final = 80
@@ -38,7 +39,7 @@ def name_library(library: Path) -> str:
 
     If the library does not exist, its path is returned unchanged, and the dynamic linker ignores it.
     """
-    return str(_alias(library) if set(str(library)) & set(" :$") and library.exists() else library)
+    return str(_alias(library) if set(str(library)) & set(" :$") and exists(library) else library)
 
 
 def alias_descriptors() -> tuple[int, ...]:

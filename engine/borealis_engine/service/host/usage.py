@@ -5,6 +5,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from borealis_engine.service.paths import exists
+
 CGROUP: Final = Path("/sys/fs/cgroup")
 TICK_S: Final = 1 / os.sysconf("SC_CLK_TCK")
 PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
@@ -21,7 +23,7 @@ class Usage(NamedTuple):
 
 def is_own_container(cgroup: Path) -> bool:
     """Return whether this process is a container's PID 1, and `cgroup` is that container's cgroup of version 2."""
-    return os.getpid() == 1 and (cgroup / "memory.current").exists()  # the node's own cgroup lacks that file
+    return os.getpid() == 1 and exists(cgroup / "memory.current")  # the node's own cgroup lacks that file
 
 
 def measure_container(cgroup: Path = CGROUP) -> Usage | None:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, Protocol
 
+from borealis_engine.service.paths import is_dir, is_file
 from borealis_engine.volume.kms.errors import KmsUnreachable
 
 TIMEOUT_S: Final = 5.0  # to connect, and for each read
@@ -53,8 +54,8 @@ def read_secret(folder: Path | None) -> dict[str, bytes]:
     Files whose names begin with a dot are skipped, because they are internal to Kubernetes.
     """
     try:
-        paths = list(folder.iterdir()) if folder is not None and folder.is_dir() else []
-        return {path.name: path.read_bytes() for path in paths if path.is_file() and not path.name.startswith(".")}
+        paths = list(folder.iterdir()) if folder is not None and is_dir(folder) else []
+        return {path.name: path.read_bytes() for path in paths if is_file(path) and not path.name.startswith(".")}
     except OSError as error:
         raise KmsUnreachable(f"the mounted Secret cannot be read: {error}") from error
 

@@ -33,6 +33,7 @@ from borealis_engine.engines.mysql.history.cuts import (
 from borealis_engine.engines.mysql.settings import BINLOG
 from borealis_engine.service.host.account import Account
 from borealis_engine.service.host.errors import CommandFailed
+from borealis_engine.service.paths import exists
 from borealis_engine.volume.client.errors import VolumeError
 from borealis_engine.volume.client.log.cutter import RecordPiece
 from borealis_engine.volume.client.log.record_stream import RecordStream
@@ -172,9 +173,9 @@ class BinlogFiles:
 
         `position` is an LSN below which all transactions are in the binlog.
         """
-        while len(self._files) > 1 and not self._path(oldest := min(self._files)).exists():
+        while len(self._files) > 1 and not exists(self._path(oldest := min(self._files))):
             del self._files[oldest]
-        while self._path((newest := max(self._files)) + 1).exists():
+        while exists(self._path((newest := max(self._files)) + 1)):
             self._files[newest].closed_at = time.time() if self._has_clients and self._retention() else LONG_AGO
             self._files[newest + 1] = _File(start=self._position)
         self._position = position
@@ -193,7 +194,7 @@ class BinlogFiles:
     def _replacing(self, number: int, mode: int = 0) -> Iterator[BinaryIO]:
         """Yield a temporary file that then replaces binlog file `number`. Readers of the old file are unaffected."""
         path = self._path(number)
-        existed = self._path(number).exists()
+        existed = exists(self._path(number))
         partial = path.with_name(f"{BINLOG}.partial-{number}")
         try:
             with partial.open("wb") as target:
@@ -201,7 +202,7 @@ class BinlogFiles:
             if self._account is not None:
                 os.chown(partial, self._account.uid, self._account.gid)
             partial.chmod(0o600 | mode)
-            if path.exists() or not existed:  # mysqld may have purged it meanwhile
+            if exists(path) or not existed:  # mysqld may have purged it meanwhile
                 partial.rename(path)
         finally:
             partial.unlink(missing_ok=True)

@@ -26,6 +26,7 @@ from borealis_engine.engines.mysql.plugin.vetting import ClusterTerms
 from borealis_engine.engines.mysql.sql.session import Sessions
 from borealis_engine.instance.sql_engine.setup import BY_PASSWORD, Admission, InstanceSetup
 from borealis_engine.service.host.errors import BinariesMissing, PlaceUnusable, ServerDied
+from borealis_engine.service.paths import exists, is_dir
 
 __all__ = ["ClusterTerms", "PluginHost", "answer_token_checks"]
 
@@ -66,11 +67,11 @@ class PluginHost:
 
     def install(self) -> Mapping[str, str]:
         """Make the plugin loadable, and return the options by which mysqld loads it. This blocks."""
-        if not LIBRARY.exists():
+        if not exists(LIBRARY):
             raise BinariesMissing(f"{LIBRARY} is missing: install a C compiler, and then Borealis again")
         base = Path(self._binaries.path("mysqld")).resolve().parents[1]
         plugins = self._folder / "plugins"
-        own = next((base / name for name in OWN_PLUGINS if (base / name).is_dir()), None)
+        own = next((base / name for name in OWN_PLUGINS if is_dir(base / name)), None)
         with self._using_folder():
             plugins.mkdir(exist_ok=True)
             for library in (*(own.iterdir() if own else ()), LIBRARY):

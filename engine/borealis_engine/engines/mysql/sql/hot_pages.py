@@ -12,6 +12,7 @@ from borealis_engine.engines.mysql.settings import HOT_PAGES
 from borealis_engine.engines.mysql.sql.session import Row, Sessions
 from borealis_engine.instance.cache.fetching.hot_pages import GROUP_PAGES, GROUPS, MOST_EXTENTS
 from borealis_engine.service.host.errors import ServerDied, StatementFailed
+from borealis_engine.service.paths import exists
 from borealis_engine.volume.proto.pages import PAGE
 
 log = logging.getLogger(__name__)
@@ -30,7 +31,7 @@ async def list_hot_pages(sessions: Sessions, data: Path) -> str | None:
         dump.unlink(missing_ok=True)
         await sessions.rows("set global innodb_buffer_pool_dump_pct = 100, innodb_buffer_pool_dump_now = on")
         async with asyncio.timeout(DUMP_S):
-            while not dump.exists():  # noqa: ASYNC110 (InnoDB renames the file when it is complete)
+            while not exists(dump):  # noqa: ASYNC110 (InnoDB renames the file when it is complete)
                 await asyncio.sleep(POLL_S)
         return await asyncio.to_thread(_render, dump, await sessions.rows(_FILES))
     except (ServerDied, StatementFailed, OSError) as error:

@@ -17,6 +17,7 @@ from borealis_engine.engines.postgres.binaries import Binaries
 from borealis_engine.engines.postgres.postmaster import LAUNCHER
 from borealis_engine.service.host.errors import CommandFailed
 from borealis_engine.service.host.installed import ask_once
+from borealis_engine.service.paths import exists
 
 SUFFIX: Final = ".borealis.toml"
 _PARSER: Final = cattrs.Converter(forbid_extra_keys=True)
@@ -53,7 +54,7 @@ class Installation:
 
     def has_library(self, name: str) -> bool:
         """Return whether PostgreSQL would find a library."""
-        return (self.libraries / f"{name}.so").exists()
+        return exists(self.libraries / f"{name}.so")
 
     def read_descriptions(self) -> dict[str, Description]:
         """Return the installation instructions of all known extensions, installed or not, by extension name.
@@ -71,7 +72,7 @@ def find_installation(binaries: Binaries) -> Installation:
     """
     program = binaries.directory / "pg_config"
     prefix = binaries.directory.parent
-    found = ask_once(program, _ask_folders) if program.exists() else None
+    found = ask_once(program, _ask_folders) if exists(program) else None
     return found or Installation(scripts=prefix / "share" / "extension", libraries=prefix / "lib")
 
 

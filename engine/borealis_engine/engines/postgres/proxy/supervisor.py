@@ -25,6 +25,7 @@ from borealis_engine.engines.postgres.sql.proxy_role import connect_as_proxy, tr
 from borealis_engine.engines.postgres.sql.session import Session
 from borealis_engine.instance.sql_engine.server_certificate import ServerCertificate
 from borealis_engine.service.backoff import Backoff
+from borealis_engine.service.paths import exists
 from borealis_engine.volume.transport.tls import Tls
 
 log = logging.getLogger(__name__)
@@ -115,7 +116,7 @@ class ProxySupervisor:
 
     async def run(self, stopping: asyncio.Event) -> None:
         """Serve until `stopping` is set and the clients have left. Raise ServerDied if PgBouncer does not start."""
-        if (self._place.folder / INI).exists():
+        if exists(self._place.folder / INI):
             self._logins.note_restart()
         try:
             async with (

@@ -25,6 +25,7 @@ from borealis_engine.engines.postgres.sql.transaction_ids import with_transactio
 from borealis_engine.instance.preload.library_requests import serve_requests
 from borealis_engine.service.host.account import Account, make_private
 from borealis_engine.service.host.errors import CommandFailed
+from borealis_engine.service.paths import exists
 from borealis_engine.volume.client.log.record_stream import RecordStream
 from borealis_engine.volume.core.history import branch_start
 from borealis_engine.volume.core.messages import History
@@ -225,7 +226,7 @@ class LastingSlots:
         file = self._name_snapshot(Lsn(landing or state.restart_lsn))
         slot = StoredSlot(
             state=state,
-            snapshot=file.read_bytes() if file.exists() else b"",
+            snapshot=file.read_bytes() if exists(file) else b"",
             major=self._sql_address.major,
             timeline=self._timeline,
             origin=self._origin,

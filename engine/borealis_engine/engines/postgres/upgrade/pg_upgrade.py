@@ -19,6 +19,7 @@ from borealis_engine.instance.sql_engine.major_upgrade import Conversion
 from borealis_engine.service.host.account import Account
 from borealis_engine.service.host.errors import BinariesMissing, CommandFailed, UpgradeBlocked
 from borealis_engine.service.host.process import end_all_in, reap
+from borealis_engine.service.paths import exists
 
 MOST_JOBS: Final = 4  # databases that are dumped and restored at once; each job has a session's memory
 LONGEST: Final = 1200  # characters of a complaint
@@ -138,7 +139,7 @@ def _restore_unlogged_sequences(conversion: Conversion, account: Account | None)
 
     for init in conversion.old.glob("base/*/*_init"):
         main = init.with_name(init.name.removesuffix("_init"))
-        if init.stat().st_size == PAGE and main.exists() and main.stat().st_size == PAGE and not any(read_page(main)):
+        if init.stat().st_size == PAGE and exists(main) and main.stat().st_size == PAGE and not any(read_page(main)):
             directory.put_file(main, read_page(init), account)
 
 

@@ -11,6 +11,7 @@ from typing import Final
 
 from borealis_engine.engines.postgres.formats.majors import LAYOUTS
 from borealis_engine.service.host.errors import CommandFailed
+from borealis_engine.service.paths import is_symlink
 
 COPIED: Final = ("pg_xact", "pg_multixact/offsets", "pg_multixact/members")
 
@@ -36,7 +37,7 @@ def moving_status_folders(old: Path, new: Path, copied: Iterable[str]) -> Iterat
         (old / name).symlink_to(folder)
     yield
     for name, folder in moved.items():
-        if not (new / name).is_symlink():
+        if not is_symlink(new / name):
             raise CommandFailed(f"pg_upgrade has copied the content of {name}: use an engine image with GNU cp")
         (new / name).unlink()
         folder.rename(new / name)

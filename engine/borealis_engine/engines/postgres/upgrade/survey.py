@@ -11,6 +11,7 @@ from borealis_engine.engines.postgres.slots.store import StoredSlot, read_slots
 from borealis_engine.engines.postgres.sql.records import CARRIED, CatalogRecord, read_records
 from borealis_engine.engines.postgres.sql.session import OWN_AGAIN, Session, SqlAddress, parse_integer, rows, session
 from borealis_engine.engines.postgres.upgrade.statistics import DATABASES
+from borealis_engine.service.paths import exists
 
 SHOWN: Final = 5  # names in one message
 _PREPARED: Final = "select quote_literal(gid) || ' in database ' || database from pg_prepared_xacts order by prepared"
@@ -141,7 +142,7 @@ def list_blockers(survey: ServerSurvey, target: Installation, major: int) -> Ite
                 f"{abridge(database.unstable, SHOWN)}; change their type to text, or drop them"
             )
         for extension in database.extensions:
-            if not (target.scripts / f"{extension}.control").exists():
+            if not exists(target.scripts / f"{extension}.control"):
                 yield (
                     f"database {name} has extension {extension}, which the image of PostgreSQL {major} lacks; use an "
                     "image that has it, or drop the extension"

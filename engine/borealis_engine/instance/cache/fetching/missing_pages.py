@@ -22,6 +22,7 @@ from borealis_engine.service.host.account import Account
 from borealis_engine.service.host.disk_space import DiskSpace
 from borealis_engine.service.host.path_aliases import name_library
 from borealis_engine.service.host.process import Launcher
+from borealis_engine.service.paths import exists
 from borealis_engine.volume.fastpath import find_address, is_wanted
 from borealis_engine.volume.proto.pages import EXTENT_PAGES, PAGE
 
@@ -217,7 +218,7 @@ def is_available() -> bool:
 
     The library is built only if a C compiler is available.
     """
-    return is_wanted() and LIBRARY.exists() and layout.MAGIC in LIBRARY.read_bytes()
+    return is_wanted() and exists(LIBRARY) and layout.MAGIC in LIBRARY.read_bytes()
 
 
 def _render_patterns(patterns: Iterable[str]) -> tuple[int, ...]:

@@ -11,6 +11,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from borealis_engine.service.paths import is_dir, is_file
+
 CERTIFICATE: Final = "ca.crt"  # of a store with a CA of its own
 ENDPOINT: Final = "AWS_ENDPOINT_URL"
 ENDPOINTS: Final = (ENDPOINT, "AWS_ENDPOINT", "AWS_ENDPOINT_URL_S3", "AZURE_ENDPOINT", "AZURE_STORAGE_ENDPOINT")
@@ -70,8 +72,8 @@ def read_settings(secret: Path | None) -> StoreSettings:
 def _read_files(secret: Path | None) -> dict[str, str]:
     """Return the values of a mounted Secret by key, skipping the dot files that Kubernetes keeps in the mount."""
     found = dict[str, str]()
-    for path in secret.iterdir() if secret is not None and secret.is_dir() else ():
-        if path.is_file() and not path.name.startswith("."):
+    for path in secret.iterdir() if secret is not None and is_dir(secret) else ():
+        if is_file(path) and not path.name.startswith("."):
             try:
                 found[path.name] = path.read_text(encoding="utf-8").strip()
             except UnicodeDecodeError:
