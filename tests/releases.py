@@ -1,6 +1,7 @@
 """Earlier releases as git has them, to run their programs beside those of the working tree.
 
 They run with today's Python and libraries. Their own code, the native libraries included, is unchanged.
+release_support has what they expect of the Python of their time.
 """
 
 import os
@@ -26,6 +27,7 @@ V0_2 = "46e0f9da"
 V0_3 = "2b0f6d74"
 V0_4 = "e61a35dc"
 LAST = V0_4  # the release from which users upgrade pod by pod; change it with each release
+SUPPORT = ROOT / "tests" / "release_support"
 ENV_COMMAND = "BOREALIS_TEST_COMMAND"
 
 
@@ -42,7 +44,8 @@ def extract(commit: str) -> Path:
             made.mkdir()
             subprocess.run(["tar", "--extract", "--directory", made], input=done.stdout, check=True)
             for build in made.glob("engine/borealis_engine/**/build"):
-                subprocess.run([build], env={**os.environ, "PYTHON": sys.executable, **_find_code(made)}, check=True)
+                variables = {"PYTHON": sys.executable, "CPPFLAGS": "-Wno-error", **_find_code(made)}  # GCC is newer
+                subprocess.run([build], env=os.environ | variables, check=True)
             if not folder.exists():  # another worker of the test run may have been faster
                 made.rename(folder)
     return folder
@@ -66,7 +69,13 @@ def list_packages(tree: Path) -> list[str]:
 
 
 def _find_code(tree: Path) -> dict[str, str]:
-    return {"PYTHONPATH": os.pathsep.join(str((tree / package).parent) for package in list_packages(tree))}
+    return {"PYTHONPATH": os.pathsep.join(map(str, _list_paths(tree)))}
+
+
+def _list_paths(tree: Path) -> list[Path]:
+    """Return the folders from which the programs of a tree import. The working tree gets no support."""
+    packages = [(tree / package).parent for package in list_packages(tree)]
+    return packages if tree == ROOT else [*packages, SUPPORT]
 
 
 def runs_release(supervisor: int, tree: Path) -> bool:
@@ -105,7 +114,7 @@ def _read_scripts(tree: Path) -> dict[str, str]:
 
 def install_whole(tree: Path, folder: Path) -> Path:
     """Return a Python with all programs of a tree beside it. Its local mode and its CRDs are the tree's too."""
-    python = _create_python(folder, *((tree / package).parent for package in list_packages(tree)))
+    python = _create_python(folder, *_list_paths(tree))
     for name, main in _read_scripts(tree).items():
         module, function = main.split(":")
         script = python.with_name(name)

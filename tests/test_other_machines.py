@@ -14,24 +14,38 @@ from tests.test_repository_chart import rendered
 from tests.test_repository_dependencies import PROJECT
 from tests.test_repository_suites import commands
 
+OLD_PYTHON = f'exec {sys.executable} -S -c "import sys; sys.version_info = (3, 14, 6); $2"'
+NEW_PYTHON = '[ "$2" != venv ] || mkdir "$3"'
+
+
+def render_compiler(major):
+    return f'if [ "$1" = -dumpversion ]; then echo {major}.2.0; else cat; fi'
+
+
+def write_script(path, body):
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(f"#!/bin/sh\n{body}\n")
+    path.chmod(0o755)
+
 
 @pytest.fixture
 def run(tmp_path):
     """Return a function that runs a copy of a script, on a machine with the given programs and without PostgreSQL."""
     path = tmp_path / "path"
     path.mkdir()
-    for name in ("bash", "cat", "dirname", "grep", "mkdir", "rm", "sed", "touch", "uname"):
+    shutil.copy(ROOT / ".python-version", tmp_path)
+    for name in ("bash", "cat", "dirname", "grep", "ls", "mkdir", "rm", "sed", "touch", "uname"):
         (path / name).symlink_to(shutil.which(name))
 
-    def run_script(script, *arguments, **programs):
+    def run_script(script, *arguments, variables=(), **programs):
         for name, body in {"id": "echo 1000", **programs}.items():
-            (path / name).write_text(f"#!/bin/sh\n{body}\n")
-            (path / name).chmod(0o755)
+            write_script(path / name, body)
         copy = tmp_path / script
         copy.parent.mkdir(exist_ok=True)
         copy.write_text((ROOT / script).read_text().replace("/usr/lib/postgresql", str(tmp_path / "absent")))
         words = [path / "bash", copy, *arguments]
-        return subprocess.run(words, cwd=tmp_path, env={"PATH": str(path)}, capture_output=True, text=True, check=False)
+        environment = {"PATH": str(path), **dict(variables)}
+        return subprocess.run(words, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
 
     return run_script
 
@@ -53,15 +67,35 @@ def test_the_setup_waits_for_another_apt_process(run, tmp_path, error, is_instal
     assert (error in done.stderr) is not is_installed
 
 
-def test_an_old_python_is_refused_and_its_environment_is_recreated(run, tmp_path):
-    old = f'exec {sys.executable} -S -c "import sys; sys.version_info = (3, 9, 6); $2"'
-    assert "Python 3.11 or newer" in run("tools/prepare", "venv", "env", python3=old).stderr
-    (tmp_path / "env/bin").mkdir(parents=True)
-    shutil.copy(tmp_path / "path/python3", tmp_path / "env/bin/python")
+def test_the_environment_of_an_old_python_is_recreated(run, tmp_path):
+    write_script(tmp_path / "env/bin/python", OLD_PYTHON)
     for name in ("pyvenv.cfg", "bin/pip"):
         (tmp_path / "env" / name).touch()
-    done = run("tools/prepare", "venv", "env", cc="cat", python3='[ "$2" != venv ] || mkdir "$3"')
+    done = run("tools/prepare", "venv", "env", cc=render_compiler(16), python3=NEW_PYTHON)
     assert (done.returncode, list((tmp_path / "env").iterdir())) == (0, [])
+
+
+def test_an_old_python_and_an_old_compiler_are_replaced(run, tmp_path):
+    write_script(tmp_path / "tools/toolchain", 'echo "$@"')
+    write_script(tmp_path / ".programs/python/bin/python3", NEW_PYTHON)
+    done = run("tools/prepare", "venv", "env", cc=render_compiler(12), python3=OLD_PYTHON)
+    assert done.stdout.splitlines() == [f"{name} {tmp_path}/.programs/{name}" for name in ("gcc", "python")]
+    assert (tmp_path / "env").is_dir()
+
+
+@pytest.mark.parametrize(("chosen", "needed"), [("PYTHON=python3", "Python 3.15"), ("CC=cc", "GCC 16")])
+def test_an_old_program_that_the_user_has_chosen_is_refused(run, chosen, needed):
+    variables = dict([chosen.split("=")])
+    done = run("tools/prepare", "venv", "env", variables=variables, cc=render_compiler(12), python3=OLD_PYTHON)
+    assert done.returncode == 1
+    assert done.stderr.startswith(f"missing: {needed} or newer")
+
+
+def test_the_toolchain_does_not_replace_a_folder_of_the_user(run, tmp_path):
+    write_script(tmp_path / "mine/script", "")
+    done = run("tools/toolchain", "python", tmp_path / "mine")
+    assert "has files that tools/toolchain did not install" in done.stderr
+    assert (tmp_path / "mine/script").exists()
 
 
 @pytest.mark.parametrize(("system", "machine"), [("darwin", "x86_64"), ("darwin", "arm64"), ("linux", "aarch64")])

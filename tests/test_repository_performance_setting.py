@@ -27,9 +27,12 @@ assert line.makefile("rb").read(len(sent)) == sent
 print(time.monotonic() - began, line.getpeername()[1])
 """
 FLUSHES = """
-import os, sys, time
+import ctypes, os, sys, time
+RWF_DSYNC = 2
+vector = (ctypes.c_char_p * 2)(b"x", 1)  # a struct iovec
 file, began = os.open(sys.argv[1], os.O_CREAT | os.O_WRONLY), time.monotonic()
-os.fsync(file), os.fdatasync(file), os.pwritev(file, [b"x"], 0, os.RWF_DSYNC)
+os.fsync(file), os.fdatasync(file)
+assert ctypes.CDLL(None).pwritev64v2(file, vector, 1, ctypes.c_long(0), RWF_DSYNC) == 1
 print(time.monotonic() - began)
 """
 

@@ -82,6 +82,7 @@ def test_prepare_asks_for_micromamba_repeats_an_interrupted_install_and_installs
     tools = tmp_path / "tools"
     path = tmp_path / "path"
     shutil.copytree(ROOT / "tools", tools)
+    shutil.copy(ROOT / ".python-version", tmp_path)
     path.mkdir()
     for program in ("bash", "chmod", "dirname", "mkdir", "rm", "touch"):
         (path / program).symlink_to(shutil.which(program))

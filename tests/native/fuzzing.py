@@ -17,6 +17,7 @@ from itertools import takewhile
 from pathlib import Path
 from random import Random
 
+from borealis_engine.service.host.libc import LIBC, require_success
 from borealis_engine.storage.disk.frames import parse_frame
 from borealis_engine.volume import fastpath
 from borealis_engine.volume.core.messages import Ack, Append, Envelope, Feed
@@ -85,7 +86,7 @@ def compare_appends(library: ctypes.CDLL, stream: bytes, step: int) -> int:
         wanted = end
     terms = layout.NodeTerms(generation=GENERATION, epoch=EPOCH, stream=STREAM, flush=START, durable=START)
     progress = layout.NodeProgress()
-    with open(os.memfd_create("journal"), "rb", buffering=0) as file:
+    with open(require_success(LIBC.memfd_create(b"journal", 0)), "rb", buffering=0) as file:
         terms.fd, terms.file_limit, terms.member = file.fileno(), 1 << 30, identity(MEMBER)
         taken = library.read_appends(stream, len(stream), step, ctypes.byref(terms), ctypes.byref(progress))
         journal = memoryview(file.read())

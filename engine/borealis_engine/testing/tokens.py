@@ -47,7 +47,8 @@ class SigningKey:
         usual = {"iss": KUBERNETES, "sub": "system:serviceaccount:default:web", "aud": [AUDIENCE]}
         given = {**usual, "iat": issued, "exp": issued + lifetime, **claims}
         payload = {name: value for name, value in given.items() if value is not None}
-        return jwt.encode(payload, self._key, self._algorithm, {"kid": key_id or self.id})
+        key = jwt.Key.load(self._key, self._algorithm)
+        return jwt.encode(payload, key, self._algorithm, {"kid": key_id or self.id})
 
 
 @dataclass(slots=True, kw_only=True)

@@ -206,9 +206,8 @@ def test_vault_logs_in_a_service_account_and_a_failed_login_is_no_verdict(vault,
     role = {"role_type": "jwt", "bound_audiences": ["vault"], "user_claim": "sub", "token_policies": [POLICY]}
     vault.write_data("auth/kubernetes/role/shop", data=role)
     vault.secrets.transit.create_key("by-role")
-    token = jwt.encode(
-        {"sub": "system:serviceaccount:shop:db", "aud": "vault", "iat": int(time.time())}, signer, "ES256"
-    )
+    claims = {"sub": "system:serviceaccount:shop:db", "aud": "vault", "iat": int(time.time())}
+    token = jwt.encode(claims, jwt.Key.load(signer, "ES256"), "ES256")
     wrapped = wrap_checked(
         mount("vault://transit/by-role", VAULT_ADDR=vault.url, VAULT_ROLE="shop", **{TOKEN_FILE: token})
     )

@@ -108,8 +108,9 @@ class Files:
         """Copy a whole file, and return the copy."""
         os.lseek(file, 0, os.SEEK_SET)
         with (self.folder / f"copy-{self.lane}").open("w+b") as copy:
-            while os.copy_file_range(file, copy.fileno(), 1 << 30):
-                pass
+            while copied := LIBC.copy_file_range(file, None, copy.fileno(), None, ctypes.c_size_t(1 << 30), 0):
+                if copied < 0:  # conda-forge's Python lacks os.copy_file_range
+                    raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
             copy.seek(0)
             return copy.read()
 

@@ -64,7 +64,7 @@ async def judge(checker, token, role="app"):
 
 def unsigned(algorithm, key):
     claims = jwt.decode(KEY.sign(), options={"verify_signature": False})
-    return jwt.encode(claims, key, algorithm, {"kid": KEY.id})
+    return jwt.encode(claims, key and jwt.Key.load(key, algorithm), algorithm, {"kid": KEY.id})
 
 
 def rds(key_id="ONE", secret=SECRET, host=HOST, role="app"):

@@ -78,7 +78,7 @@ class TokenIssuer:
             "metadata": {"name": name, "namespace": namespace},
             "spec": {"audiences": audiences, "expirationSeconds": seconds},
             "status": {
-                "token": jwt.encode(claims, self._key, ALGORITHM, {"kid": self._key_id}),
+                "token": jwt.encode(claims, jwt.Key.load(self._key, ALGORITHM), ALGORITHM, {"kid": self._key_id}),
                 "expirationTimestamp": datetime.fromtimestamp(now + seconds, UTC).strftime("%Y-%m-%dT%H:%M:%SZ"),
             },
         }

@@ -252,7 +252,7 @@ def restore(
     key = AskedKey(key_id=kms_key_id, secret=kms_secret, source_secret=source_kms_secret, encrypted=encrypted)
     spec = backups.find_restored_spec(store, cluster, asked, uid, key)
     if database:
-        spec = {**spec, "databaseName": database}
+        spec |= {"databaseName": database}
     point = next(iter(asked.values()), "its last commit")
     plan = backups.plan_restore(client, store, name, spec)
     plan = replace(plan, spec=merge(plan.spec, SpecOptions(dev=dev, ttl=ttl).to_spec()))

@@ -1,0 +1,34 @@
+"""Supplies the system calls that early releases take for granted, and that conda-forge's Python lacks.
+
+They also load MySQL's time zones from the first folder in `zoneinfo.TZPATH`, so that has to be the system's.
+"""
+
+import ctypes
+import os
+import zoneinfo
+
+_SYS_PIDFD_OPEN = 434
+_RWF_DSYNC = 2
+_pwritev = os.pwritev
+
+
+def pidfd_open(pid):
+    libc = ctypes.CDLL(None, use_errno=True)
+    if (descriptor := libc.syscall(*map(ctypes.c_long, (_SYS_PIDFD_OPEN, pid, 0)))) < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return descriptor
+
+
+def pwritev(descriptor, buffers, offset, flags=0):
+    written = _pwritev(descriptor, buffers, offset)
+    if flags == _RWF_DSYNC:
+        os.fdatasync(descriptor)
+    return written
+
+
+zoneinfo.reset_tzpath(["/usr/share/zoneinfo"])
+if not hasattr(os, "pidfd_open"):
+    os.pidfd_open = pidfd_open
+if not hasattr(os, "RWF_DSYNC"):
+    os.RWF_DSYNC = _RWF_DSYNC
+    os.pwritev = pwritev
