@@ -173,6 +173,16 @@ async def test_at_the_limit_only_the_process_fails_that_goes_on_enlarging_files(
     await eventually(lambda: not cached.cache.usage.refusal, seconds=60)
 
 
+async def test_at_the_limit_one_large_extension_does_not_fail_the_next_small_write(cached):
+    """InnoDB extends its undo tablespace by 16 MiB or more, in the session that happens to need the next page."""
+    cached.store.limit = 1
+    assert await cached.run(FILL + f"print(attempt(opened('tables/new'), {3 * DISK}))") == "ENOSPC"
+    extend = "os.posix_fallocate(undo := opened('tables/undo'), os.fstat(undo).st_size, 16 << 20)\n"
+    insert = "print(attempt(opened('tables/small', os.O_APPEND), 1))"
+    assert await cached.run(FILL + extend + insert) == "done"
+    assert await cached.run(FILL + 2 * extend + insert) == "ENOSPC"
+
+
 async def test_pages_go_when_another_pod_fills_the_disk(cached, monkeypatch):
     monkeypatch.setattr(cache_keeper, "REST_S", 0.1)
     await cached.run(FILL + "fill(opened('tables/new'), 40)")

@@ -95,7 +95,8 @@ static int is_time_for_notice(void) {
   return __atomic_compare_exchange_n(&map->noticed_ns, &last, now, 0, __ATOMIC_RELAXED, __ATOMIC_RELAXED);
 }
 
-/* Beyond the spill limit, a statement that keeps enlarging files fails. Those that add a few pages do not. */
+/* Beyond the spill limit, a statement that keeps enlarging files fails. Those that add a few pages do not.
+   One call costs at most half the allowance: InnoDB extends a shared file by more than all of it, for any statement. */
 static int is_beyond_limit(int fd, const struct stat *file, uint64_t growth) {
   static thread_local uint64_t grown;
   static thread_local int64_t refused_until;
@@ -111,7 +112,7 @@ static int is_beyond_limit(int fd, const struct stat *file, uint64_t growth) {
     refused_until = read_clock() + REFUSAL_NS;
   }
   if (read_clock() < refused_until) return 1;
-  grown += growth;
+  grown += growth < ALLOWANCE / 2 ? growth : ALLOWANCE / 2;
   return 0;
 }
 
