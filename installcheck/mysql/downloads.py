@@ -16,14 +16,14 @@ from installcheck.source import run
 
 GUESTS: Final = Path(__file__).with_name("guests")
 CACHE: Final = PROGRAMS.resolve() / "mysql-suites"
-DJANGO: Final = "5.2.20"
-SQLALCHEMY: Final = "2.1.10"
+DJANGO: Final = "6.1.4"
+SQLALCHEMY: Final = "2.1.11"
 LIBRARIES: Final = (
-    "mysqlclient==2.3.1", "pymysql==1.2.4", "cryptography==50.0.2", "pytest==9.2.0", "greenlet==3.5.6",
-    "typing-extensions==4.16.0", "asgiref==3.13.0", "sqlparse==0.6.1", "pyyaml==6.0.3",
+    "mysqlclient==2.3.2", "pymysql==1.2.4", "cryptography==51.0.1", "pytest==9.2.0", "greenlet==3.5.6",
+    "typing-extensions==4.16.0", "asgiref==3.14.1", "sqlparse==0.6.1", "pyyaml==6.0.5",
 )  # fmt: skip
-CONNECTOR_J: Final = "com.mysql:mysql-connector-j:9.7.0"
-MAVEN_COPY: Final = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy"
+CONNECTOR_J: Final = "com.mysql:mysql-connector-j:26.10.0"
+MAVEN_COPY: Final = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy"
 GO_DRIVER: Final = "github.com/go-sql-driver/mysql@v1.11.0"
 
 
