@@ -17,7 +17,7 @@ FROM $BASE AS python
 # Documentation and translations are removed, also those of the base image.
 RUN printf 'path-exclude=%s\n' '/usr/share/doc/*' '/usr/share/man/*' '/usr/share/locale/*' > /etc/dpkg/dpkg.cfg.d/slim \
  && apt-get update \
- && apt-get install -y --no-install-recommends ca-certificates libedit2 libffi8 libsqlite3-0 netbase tzdata \
+ && apt-get install -y --no-install-recommends ca-certificates libffi8 libsqlite3-0 netbase tzdata \
  && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /var/log/* /usr/share/doc/* /usr/share/man/* /usr/share/locale/*
 COPY --from=toolchain /opt/python /opt/python
 COPY images/check_python.py /usr/local/bin/

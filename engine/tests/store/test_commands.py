@@ -9,6 +9,7 @@ import subprocess
 import sys
 import tempfile
 import traceback
+import warnings
 from collections.abc import Callable, Iterator
 from contextlib import redirect_stderr, redirect_stdout
 from pathlib import Path
@@ -91,7 +92,10 @@ def everything(root: Path) -> dict[str, tuple[int, ...]]:
 def in_a_fork(work: Callable[[], object]) -> Any:
     """Return the result of `work`, which changes its process for good."""
     reading, writing = os.pipe()
-    if (child := os.fork()) == 0:
+    # Python warns of the threads of xdist. The child takes none of their locks.
+    with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+        child = os.fork()
+    if child == 0:
         try:
             os.write(writing, json.dumps(work()).encode())
         except Exception:  # noqa: BLE001 - the parent fails without a result

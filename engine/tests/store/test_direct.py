@@ -133,8 +133,16 @@ def test_without_rwf_dsync_a_write_is_followed_by_a_flush(
     flag: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """conda's Python has neither the constant nor pwritev2, and qemu-user lacks that call."""
+    write = os.pwritev
+
+    def write_without_flags(descriptor: int, buffers: list[bytes], offset: int, flags: int = 0) -> int:
+        if flags:
+            raise OSError(errno.EOPNOTSUPP, os.strerror(errno.EOPNOTSUPP))
+        return write(descriptor, buffers, offset)
+
     flushed = list[bytes]()
     file = RealDisk(tmp_path).create("log")
+    monkeypatch.setattr(os, "pwritev", write_without_flags)
     monkeypatch.setattr("borealis_engine.storage.disk.disk._DSYNC", flag)
     monkeypatch.setattr(os, "fdatasync", lambda _: flushed.append((tmp_path / "log").read_bytes()))
     file.write_through([b"commit"], 0)

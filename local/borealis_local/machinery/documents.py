@@ -175,6 +175,8 @@ class _YamlReader:
 
     def _explain(self, error: yaml.MarkedYAMLError) -> DocumentError:
         mark: Any = error.problem_mark
+        if "nesting depth" in str(error.problem):  # libyaml reads ahead, and so reaches its own, higher limit first
+            return DocumentError(self._line(mark), TOO_DEEP)
         cause = f"this is not YAML: {error.problem}"
         if error.context and error.context_mark and error.context_mark.line != mark.line:
             cause += f" {error.context} that begins in line {self._line(error.context_mark)}"
