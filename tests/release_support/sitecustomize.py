@@ -12,9 +12,9 @@ _RWF_DSYNC = 2
 _pwritev = os.pwritev
 
 
-def pidfd_open(pid):
+def pidfd_open(pid, flags=0):
     libc = ctypes.CDLL(None, use_errno=True)
-    if (descriptor := libc.syscall(*map(ctypes.c_long, (_SYS_PIDFD_OPEN, pid, 0)))) < 0:
+    if (descriptor := libc.syscall(*map(ctypes.c_long, (_SYS_PIDFD_OPEN, pid, flags)))) < 0:
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
     return descriptor
 
