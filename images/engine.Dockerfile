@@ -39,7 +39,8 @@ RUN /opt/build/bin/pip --python /opt/borealis/bin/python install --quiet --no-ca
     --constraint /src/constraints.txt --requirement /src/requirements.txt \
  && find /opt/borealis -type f -name '*.[ch]' -delete -o -type f -name '*.py[xi]' -delete -o -type f -name '*.pxd' -delete
 # Some wheels come with debugging information, which takes up to nine tenths of an extension module.
-RUN find /opt/borealis -name '*.cpython-*.so' -size +400k -not -path '*/psycopg_binary/*' -exec strip --strip-debug {} +
+RUN find /opt/borealis '(' -name '*.cpython-*.so' -o -name '*.abi3*.so' ')' -size +400k -not -path '*/psycopg_binary/*' \
+    -exec strip --strip-unneeded {} +
 
 # The first layers of this image and of mysql.Dockerfile's, which a Kubernetes node therefore pulls once. Files that a
 # later layer deletes still count for the image's size, so everything is copied into one new layer.
@@ -60,7 +61,8 @@ ENV CC=/opt/gcc/commands/cc
 WORKDIR /src
 COPY . .
 RUN /opt/build/bin/pip wheel --quiet --no-deps --no-build-isolation --wheel-dir /wheels . \
- && /opt/build/bin/pip --python /opt/borealis/bin/python install --quiet --no-cache-dir --no-deps --prefix /out /wheels/*.whl
+ && /opt/build/bin/pip --python /opt/borealis/bin/python install --quiet --no-cache-dir --no-deps --prefix /out /wheels/*.whl \
+ && rm -r /out/lib/python3*/site-packages/borealis_operator /out/bin/borealis-operator
 
 # Common locales of the C library, for CREATE DATABASE ... LOCALE and COLLATE; ICU provides all others.
 FROM python AS locales

@@ -39,7 +39,8 @@ RUN /opt/build/bin/pip --python /opt/borealis/bin/python install --quiet --no-ca
     --constraint /src/constraints.txt --requirement /src/requirements.txt \
  && find /opt/borealis -type f -name '*.[ch]' -delete -o -type f -name '*.py[xi]' -delete -o -type f -name '*.pxd' -delete
 # Some wheels come with debugging information, which takes up to nine tenths of an extension module.
-RUN find /opt/borealis -name '*.cpython-*.so' -size +400k -not -path '*/psycopg_binary/*' -exec strip --strip-debug {} +
+RUN find /opt/borealis '(' -name '*.cpython-*.so' -o -name '*.abi3*.so' ')' -size +400k -not -path '*/psycopg_binary/*' \
+    -exec strip --strip-unneeded {} +
 # The Kubernetes client has 80 MB of generated models, and only its asynchronous half is imported.
 COPY images/archive.py /src/
 RUN cd /opt/borealis/lib/python3*/site-packages \
@@ -52,6 +53,8 @@ WORKDIR /src
 COPY . .
 RUN /opt/build/bin/pip wheel --quiet --no-deps --no-build-isolation --wheel-dir /wheels . \
  && /opt/build/bin/pip --python /opt/borealis/bin/python install --quiet --no-cache-dir --no-deps --prefix /out /wheels/*.whl
+# The contracts in pyproject.toml forbid the operator and the console to import these.
+RUN cd /out/lib/python3*/site-packages/borealis_engine && rm -r engines instance main storage
 
 # Python converts encodings by itself, without the modules of the C library.
 FROM python AS system
