@@ -27,6 +27,7 @@ IMAGE: Final = "disk.ext4"
 ENV_XFS: Final = "BOREALIS_TEST_XFS"  # for tests: new volumes get XFS instead of ext4, and cannot be enlarged
 TMPFS_SHARE: Final = 16  # a tmpfs takes at most this fraction of the machine's memory
 _TRIAL_SIZE: Final = 8 << 20
+_CANNOT_MOUNT: Final = 3  # exit status of a trial; Python exits with 1 or 2 if the trial itself fails
 _CLONE_NEWNS: Final = 0x20000
 _CLONE_NEWUSER: Final = 0x10000000
 _MS_RECURSIVE_SLAVE: Final = 0x4000 | 0x80000
@@ -156,17 +157,24 @@ def _enlarge(image: Path, size: int) -> None:
 def _can_mount(file_system: FileSystem) -> bool:
     """Test in a subprocess whether mounting works.
 
-    Capabilities, seccomp, AppArmor or missing devices can prevent it.
+    Capabilities, seccomp, AppArmor or missing devices can prevent it. Raise OSError if the trial cannot run.
     """
     with tempfile.TemporaryDirectory(prefix="borealis-disk-") as directory:
-        trial = [sys.executable, "-I", "-S", __file__, file_system, directory]
-        return subprocess.run(trial, capture_output=True, check=False).returncode == 0
+        trial = [sys.executable, "-P", __file__, file_system, directory]
+        done = subprocess.run(trial, capture_output=True, text=True, check=False)
+    if done.returncode in (1, 2):
+        raise OSError(f"could not test whether {file_system} can be mounted: {done.stderr.strip()}")
+    return done.returncode == 0
 
 
-def _try_mount(file_system: str, directory: str) -> None:
-    if file_system == FileSystem.EXT4:
-        _format(Path(directory, IMAGE), _TRIAL_SIZE)
-    mount_disks([Disk(directory=directory, size=_TRIAL_SIZE, file_system=file_system)])
+def _try_mount(file_system: str, directory: str) -> int:
+    try:
+        if file_system == FileSystem.EXT4:
+            _format(Path(directory, IMAGE), _TRIAL_SIZE)
+        mount_disks([Disk(directory=directory, size=_TRIAL_SIZE, file_system=file_system)])
+    except OSError:
+        return _CANNOT_MOUNT
+    return 0
 
 
 def _run(*words: str, highest_code: int = 0) -> str:
@@ -184,4 +192,4 @@ def _check(result: int, call: str) -> None:
 
 
 if __name__ == "__main__":
-    _try_mount(*sys.argv[1:])
+    sys.exit(_try_mount(*sys.argv[1:]))

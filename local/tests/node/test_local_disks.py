@@ -37,6 +37,16 @@ def test_an_unprivileged_user_gets_a_tmpfs():
     assert done.stdout.split() == ["16", "True"], done.stderr
 
 
+@pytest.mark.slow
+def test_a_broken_trial_is_not_taken_for_a_missing_privilege(tmp_path, monkeypatch):
+    can_mount = disks._can_mount.__wrapped__
+    assert can_mount(FileSystem.TMPFS) in (True, False)
+    (tmp_path / "trial.py").write_text("import absent")
+    monkeypatch.setattr(disks, "__file__", str(tmp_path / "trial.py"))
+    with pytest.raises(OSError, match="No module named 'absent'"):
+        can_mount(FileSystem.TMPFS)
+
+
 def test_a_large_volume_never_takes_memory(monkeypatch):
     monkeypatch.setattr(disks, "_can_mount", lambda file_system: file_system is FileSystem.TMPFS)
     memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
