@@ -120,8 +120,10 @@ class Machine:
         return self.processes(name)
 
     def log(self, name: str) -> str:
+        """Return the complete lines of a pod's log. An unbuffered `print` writes each word by itself."""
         path = log_path(self.state, "default", name, "main")
-        return path.read_text() if path.exists() else ""
+        text = path.read_text() if path.exists() else ""
+        return text[: text.rfind("\n") + 1]
 
 
 def alive(pid: int) -> bool:
