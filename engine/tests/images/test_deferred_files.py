@@ -63,13 +63,14 @@ async def test_each_call_creates_the_file_that_it_names_and_no_other(cached):
     assert list_present(cached) == []
     assert cached.faults.left == cached.directory.tree.size // 8192
     await cached.run(f"""
+import ctypes
 assert os.stat({FIRST!r}).st_size == 1200 * PAGE
 assert os.lstat(os.getcwd() + '/tables/5/../5/1').st_size
 assert os.access('./tables/5/2', os.R_OK)
 assert not os.path.exists('tables/5/7') and not os.path.exists('tables/6/1')
 os.chdir('tables/5')
 try: opened('3', os.O_EXCL)
-except FileExistsError: os.link('4', '../link.tmp')
+except FileExistsError: assert ctypes.CDLL(None).link(b'4', b'../link.tmp') == 0  # os.link calls linkat
 """)
     assert list_present(cached) == ["0", "1", "2", "3", "4"]
     assert await cached.run("print(len(os.listdir('tables/5')))") == "7"
