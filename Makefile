@@ -42,7 +42,7 @@ $(VENV)/.runtime: .python-version pyproject.toml constraints.txt $(NATIVE)
 
 # Comes first, so that a user who is not root learns of all missing packages at once
 packages:
-	@PYTHON=$(PYTHON) tools/prepare packages $(PROGRAMS)
+	@PYTHON=$(PYTHON) VENV=$(VENV) tools/prepare packages $(PROGRAMS)
 
 check: setup  ## format, lint, types, contracts and fast tests
 	$(MAKE) --no-print-directory --jobs 2 static units
