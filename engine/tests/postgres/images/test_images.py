@@ -34,18 +34,23 @@ pytestmark = [pytest.mark.postgres, pytest.mark.long]
 type Attach = Callable[..., Replica]
 MIB = 1 << 20
 
+# Autovacuum would otherwise change the table in a later step. Counts that are reported after a VACUUM trigger it too.
+VACUUM = "select pg_stat_force_next_flush(); vacuum (analyze) {}"
 LIVES = {  # what the writer does between two images
     "a new database": ["create table t(i int, j int, s text) with (fillfactor = 90)", "create table small(i int)"],
     "COPY and an index": [
         "insert into t select i, 0, repeat('x', 80) from generate_series(1, 300000) i",
         "create index on t(i)",
         "insert into small values (1)",
+        VACUUM.format("t"),
     ],
     "scattered updates": [
         "create table hit as select distinct (random() * 300000)::int i from generate_series(1, 2000)",
         "update t set j = j + 1 from hit where t.i = hit.i",
+        VACUUM.format("hit"),
     ],
     "nothing": [],
+    "nothing again": [],  # autovacuum may visit the catalogs during one of the two
     "VACUUM": ["vacuum (freeze, analyze) t"],
     "a table becomes shorter and longer": [
         "delete from t where i > 100000",
@@ -160,7 +165,7 @@ async def test_each_image_is_equal_to_the_directory_and_starts_as_a_standby(
         image = await maker.make_image(volume.end)
         written[name] = maker.written
     assert notes.used is noted
-    assert written["nothing"] < 16 << 10
+    assert min(written["nothing"], written["nothing again"]) < 16 << 10
     if noted:
         assert written["scattered updates"] < written["COPY and an index"] / 2
 
