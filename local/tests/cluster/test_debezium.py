@@ -24,7 +24,7 @@ from tests.suites import FULL
 pytestmark = [pytest.mark.cluster, pytest.mark.slow]
 FAULTS = 20 if FULL else 4
 ABSENCE_MB = 1024 if FULL else 400  # more than an instance of MySQL keeps on its disk
-REFUSALS = ("Cannot obtain valid replication slot", "no longer available on the server", "purged")
+REFUSALS = ("has been invalidated by PostgreSQL", "no longer available on the server", "purged")
 OPTIONS = {
     "postgresql": ["--parameter=wal_level=logical"],
     "mysql": ["--set=binlogRetention=24"],
