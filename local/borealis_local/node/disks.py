@@ -162,8 +162,9 @@ def _can_mount(file_system: FileSystem) -> bool:
     with tempfile.TemporaryDirectory(prefix="borealis-disk-") as directory:
         trial = [sys.executable, "-P", __file__, file_system, directory]
         done = subprocess.run(trial, capture_output=True, text=True, check=False)
-    if done.returncode in (1, 2):
-        raise OSError(f"could not test whether {file_system} can be mounted: {done.stderr.strip()}")
+    if done.returncode not in (0, _CANNOT_MOUNT):
+        reason = done.stderr.strip() or f"the trial exited with status {done.returncode}"
+        raise OSError(f"could not test whether {file_system} can be mounted: {reason}")
     return done.returncode == 0
 
 

@@ -38,12 +38,16 @@ def test_an_unprivileged_user_gets_a_tmpfs():
 
 
 @pytest.mark.slow
-def test_a_broken_trial_is_not_taken_for_a_missing_privilege(tmp_path, monkeypatch):
+@pytest.mark.parametrize(
+    ("trial", "reason"),
+    [("import absent", "No module named 'absent'"), ("import os; os.kill(os.getpid(), 9)", "exited with status -9")],
+)
+def test_a_broken_trial_is_not_taken_for_a_missing_privilege(tmp_path, monkeypatch, trial, reason):
     can_mount = disks._can_mount.__wrapped__
     assert can_mount(FileSystem.TMPFS) in (True, False)
-    (tmp_path / "trial.py").write_text("import absent")
+    (tmp_path / "trial.py").write_text(trial)
     monkeypatch.setattr(disks, "__file__", str(tmp_path / "trial.py"))
-    with pytest.raises(OSError, match="No module named 'absent'"):
+    with pytest.raises(OSError, match=reason):
         can_mount(FileSystem.TMPFS)
 
 
