@@ -106,7 +106,6 @@ class Pipe(asyncio.Protocol):
         self.peer: Pipe | None = None
         self.ended = False  # the other side has sent its end of stream
         self.transport: asyncio.Transport | None = None
-        self._early: list[bytes] = []  # received before `join`
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         assert isinstance(transport, asyncio.Transport)
@@ -114,17 +113,9 @@ class Pipe(asyncio.Protocol):
         transport.set_write_buffer_limits(high=HIGH_WATER)
 
     def data_received(self, data: bytes) -> None:
-        if self.peer is None:
-            self._early.append(data)
-        elif self.peer.transport is not None:
-            self.peer.transport.write(data)
-
-    def join(self, peer: Pipe) -> None:
-        """Start forwarding data to `peer`, the other half of the proxied connection. Send any buffered data first."""
-        self.peer = peer
-        for data in self._early:
-            self.data_received(data)
-        self._early.clear()
+        assert self.peer is not None
+        assert self.peer.transport is not None
+        self.peer.transport.write(data)
 
     def eof_received(self) -> bool:
         """Forward the end of the stream; close the connection once both directions have ended."""
@@ -254,8 +245,8 @@ class ServicePort:
         front.abort()
 
     def _connect(self, front: _ClientPipe, back: Pipe, backend: Address) -> None:
-        front.join(back)
-        back.join(front)
+        front.peer = back
+        back.peer = front
         self._open[back] = backend
         assert front.transport is not None
         assert back.transport is not None

@@ -2,12 +2,13 @@
 
 import asyncio
 import contextlib
+import socket
 from typing import Any
 
 import pytest
 from borealis_local.control.cleanup import Cleanup
 from borealis_local.control.garbage import GarbageCollector
-from borealis_local.control.proxy import Address, Pipe, ServicePort, service_endpoints
+from borealis_local.control.proxy import Address, ServicePort, service_endpoints
 from borealis_local.server.api import CONTROL
 from borealis_local.testing import MemoryApi
 
@@ -195,29 +196,19 @@ async def test_clients_take_turns_and_data_flows() -> None:
         await two.stop()
 
 
-class Written(asyncio.Transport):
-    """A transport that records what is written to it."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.data = b""
-
-    def write(self, data: bytes | bytearray | memoryview) -> None:
-        self.data += data
-
-    def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
-        pass
-
-
-def test_what_a_client_says_before_it_is_joined_is_passed_on() -> None:
-    front = Pipe()
-    back = Pipe()
-    wire = Written()
-    back.connection_made(wire)
-    front.data_received(b"start")
-    front.join(back)
-    front.data_received(b"up")
-    assert wire.data == b"startup"
+async def test_data_sent_before_the_endpoint_is_connected_reaches_it() -> None:
+    backend = Backend("one")
+    port = ServicePort(await free_address())
+    await port.serve((await backend.start(),))
+    try:
+        client = socket.create_connection(port.address)  # blocks the event loop, so the port has not accepted it yet
+        client.sendall(b"startup")
+        reader, writer = await asyncio.open_connection(sock=client)
+        assert await asyncio.wait_for(reader.readexactly(11), 10) == b"one\nstartup"
+        await closed(writer)
+    finally:
+        await port.close()
+        await backend.stop()
 
 
 async def test_a_removed_endpoint_loses_its_clients() -> None:
