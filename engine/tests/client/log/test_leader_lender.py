@@ -244,8 +244,8 @@ async def test_a_leader_whose_log_stands_still_is_lent_again_after_a_commit(
 
 @ENCRYPTED
 async def test_two_frozen_members_cost_no_commit_and_catch_up(leading: Leading) -> None:
-    await leading.lent()
     async with leading.nodes.frozen(1, 4):
+        await leading.lent()  # these commits block the event loop, so nothing may be awaited in between
         for _ in range(40):
             leading.postgres.commit(300)
         for _ in range(200):  # more than one lending keeps, and than may be under way to one member
