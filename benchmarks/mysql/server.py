@@ -8,7 +8,7 @@ import pymysql
 
 from benchmarks.processes import COMMAND_S, BenchmarkFailed
 
-type Session = "pymysql.Connection[Any]"
+type Session = pymysql.Connection[Any]
 FOLLOW_S: Final = 600  # for which a replica may be behind
 
 

@@ -16,7 +16,7 @@ from benchmarks.processes import BenchmarkFailed
 from benchmarks.rounds import Results, Turn, percentile
 from benchmarks.run import Run
 
-type Connection = "psycopg.Connection[tuple[object, ...]]"
+type Connection = psycopg.Connection[tuple[object, ...]]
 type Pair = tuple[Database, Database]  # a writer and its replica
 RATE: Final = 500  # commits a second
 LIMIT_S: Final = 10.0

@@ -5,7 +5,6 @@
   <artifactId>guests</artifactId>
   <version>1</version>
   <properties>
-    <maven.compiler.release>25</maven.compiler.release>
     <debezium>3.8.0.Final</debezium>
   </properties>
   <dependencies>

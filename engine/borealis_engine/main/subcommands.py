@@ -6,7 +6,7 @@ from typing import Any
 
 import uvloop
 
-type Commands = "argparse._SubParsersAction[argparse.ArgumentParser]"
+type Commands = argparse._SubParsersAction[argparse.ArgumentParser]
 type Run = Callable[[argparse.Namespace], Coroutine[Any, Any, int]]
 
 

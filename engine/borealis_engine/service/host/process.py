@@ -30,7 +30,7 @@ KILL_SHARE: Final = 0.1
 _PR_SET_PDEATHSIG: Final = 1
 _SYS_PIDFD_OPEN: Final = 434  # on amd64 and arm64
 _ours: set[int] = set()  # child processes that this module waits for; `reap_orphans` leaves them alone
-type Child = "subprocess.Popen[bytes]"
+type Child = subprocess.Popen[bytes]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

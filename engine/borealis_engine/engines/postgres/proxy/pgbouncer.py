@@ -53,7 +53,7 @@ WARM_S: Final = 3.0
 DISCARD_S: Final = 1.0
 # A startup packet for a role that is always rejected
 _KNOCK: Final = f"\0\3\0\0user\0{SUPERUSER}\0database\0{DATABASE}\0\0".encode()
-type Console = "psycopg.AsyncConnection[DictRow]"
+type Console = psycopg.AsyncConnection[DictRow]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

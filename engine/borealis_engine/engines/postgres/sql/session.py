@@ -69,7 +69,7 @@ _PROGRESS = """
 # SQLSTATEs of a session cancelled by replay (40001, or 40P01 for a buffer), of a terminated one, and of a connection
 # that ended without one.
 _LOST: Final = ("40001", "40P01", "57P01", None)
-type Session = "psycopg.AsyncConnection[tuple[object, ...]]"
+type Session = psycopg.AsyncConnection[tuple[object, ...]]
 type Params = Sequence[object] | Mapping[str, object]
 
 
