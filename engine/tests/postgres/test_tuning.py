@@ -406,7 +406,6 @@ async def test_a_renewed_certificate_is_shown_to_new_clients_and_a_broken_one_to
             writer.write(struct.pack("!II", 8, SSL_REQUEST))
             assert await reader.read(1) == b"S"
             context = ssl.create_default_context(cafile=secret / "ca.crt")
-            context.verify_flags &= ~ssl.VERIFY_X509_STRICT
             await writer.start_tls(context, server_hostname=HOST)
 
     monkeypatch.setattr(server_certificate, "LOOK_S", 0.01)
