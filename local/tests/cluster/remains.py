@@ -213,5 +213,6 @@ def check_replication(remains, stock):
             replica.ask(f"change replication source to {origin}")
             replica.ask("start replica user = 'feed' password = 'secret'")
         stock.ask("insert into customers values (2, 'replicated')")
-        eventually_sync(lambda: replica.ask("select id from customers where id = 2"), replica.read_log)
+        # MySQL's replica starts from the export, so it first replays the 80,000 updates of `check_durability`
+        eventually_sync(lambda: replica.ask("select id from customers where id = 2"), replica.read_log, seconds=240)
         stock.ask("delete from customers where id = 2")

@@ -93,8 +93,8 @@ class Shop:
             self.run(kind, "restore", "shop", name, "--to", position, "--timeout", "90", "-o", "json").stdout
         )
 
-    def undo(self, *words, code=0):
-        return json.loads(self.run("undo", "shop", *words, "--timeout", "120", "-o", "json", code=code).stdout)
+    def undo(self, *words, code=0, seconds=120):
+        return json.loads(self.run("undo", "shop", *words, "--timeout", seconds, "-o", "json", code=code).stdout)
 
     def connect(self, database="app"):
         """Return a session in autocommit mode, which takes several statements at once."""

@@ -193,7 +193,7 @@ def test_a_cleaned_database_returns_with_all_its_objects(shop):
     shop.execute("create table kept (id int primary key, n int); alter table kept drop n")
     incident = find_incident(shop, database)
 
-    done = shop.undo(incident, "--yes")
+    done = shop.undo(incident, "--yes", seconds=600)  # the default suits a few objects, and this has 183
 
     assert (done["outcome"], done["undoId"], len(done["objects"])) == ("Undone", None, 173 + 3 + 6 + 1)
     assert describe(shop, database) == before
