@@ -124,7 +124,8 @@ async def test_the_proxy_watches_all_roles(server, monkeypatch):
         return stale_pools.Pool("r7", "") in stale
 
     async with session(server) as connection, session(server) as watched:
-        watch = asyncio.create_task(stale_pools.watch_login_state(lambda: asyncio.sleep(0, watched), stale.update))
+        watching = stale_pools.watch_login_state(lambda: asyncio.sleep(0, watched), stale.update, lambda roles: None)
+        watch = asyncio.create_task(watching)
         try:
             await without_stall(eventually(lambda: change_role(connection), every=0.1))
         finally:

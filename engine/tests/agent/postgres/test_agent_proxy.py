@@ -450,6 +450,44 @@ async def test_new_clients_get_what_a_new_session_would(
     await eventually(has_effect, seconds=10, every=0.1)
 
 
+@pytest.mark.parametrize("is_renamed", [True, False], ids=["renamed", "unchanged"])
+async def test_a_role_that_is_used_before_the_proxy_has_seen_it_keeps_its_pool_unless_it_was_renamed(
+    cluster: ProxiedCluster, is_renamed: bool
+) -> None:
+    address = cluster.pod.address
+    writer = cluster.writer.address
+    name = f"young_{int(is_renamed)}"
+    login = {"user": name, "password": "p", "dbname": name}
+    await ask(writer, f"create database {name}", f"create database {name}_marker")
+
+    async def await_poll(size: str) -> None:
+        """Return once the proxy has acted on all earlier changes."""
+        await ask(address, "select", dbname=f"{name}_marker")
+        await ask(writer, f"alter database {name}_marker set work_mem = '{size}'")
+        query = f"select 1 where current_setting('work_mem') = '{size}'"
+        await eventually(lambda: ask(address, query, dbname=f"{name}_marker"), every=0.1)
+
+    await await_poll("5MB")
+    await cluster.pod.process.freeze()  # PgBouncer continues, and the roles are not polled
+    try:
+        await ask(writer, f"create role {name} login password 'p'")
+        [(first,)] = await ask(address, "select pg_backend_pid()", **login)
+        if is_renamed:
+            await ask(writer, f"alter role {name} rename to {name}_old")
+        [(thawed_at,)] = await ask(writer, "select now()")
+    finally:
+        cluster.pod.process.send_signal(signal.SIGCONT)
+    polled = f"select 1 from pg_stat_activity where usename = '{PROXY_ROLE}' and state_change > '{thawed_at}'"
+    await eventually(lambda: ask(writer, f"{polled} and state = 'idle' and query ~ 'barred'"), every=0.1)
+    await await_poll("6MB")
+    if is_renamed:
+        await ask(writer, f"create role {name} login password 'p'")
+
+    [(user, backend)] = await ask(address, "select user, pg_backend_pid()", **login)
+    assert user == name
+    assert (backend == first) != is_renamed
+
+
 async def test_a_renewal_under_load_gives_no_error_and_spares_other_databases(cluster: ProxiedCluster) -> None:
     address = cluster.pod.address
     backend = "select pg_backend_pid()"

@@ -199,6 +199,10 @@ class PgBouncer:
             await self._console.execute(command.encode())
         await self._console.execute(f"SET default_pool_size = {self._configured[0].pool_size}".encode())
 
+    async def list_backends(self) -> dict[int, Pool]:
+        """Return the pool of each server connection, by the process ID of its backend."""
+        return {int(each["remote_pid"]): Pool(each["user"], each["database"]) for each in await self._show("SERVERS")}
+
     async def end_transactions(self) -> int:
         """Disconnect the clients that are in a transaction, and return their number.
 

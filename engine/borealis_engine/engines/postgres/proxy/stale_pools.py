@@ -7,7 +7,7 @@ A new client of the proxy is given a pooled server connection. Unless that conne
 import asyncio
 import logging
 import time
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Final, NamedTuple
 
 import psycopg
@@ -18,6 +18,8 @@ from borealis_engine.engines.postgres.sql.session import Session, rows
 log = logging.getLogger(__name__)
 LOOK_S: Final = 1.0
 type State = list[tuple[object, ...]]  # a result of LOGIN_STATE
+type BackendRoles = Mapping[int, str]  # the present name of each backend's role, by process ID
+_BACKEND_ROLES: Final = "select pid, namesend(usename) from pg_stat_activity where usename is not null"
 
 
 class Pool(NamedTuple):
@@ -36,10 +38,21 @@ def find_stale_databases(pools: Collection[Pool], patterns: Collection[Pool]) ->
     }
 
 
+def find_renamed_pools(pools: Mapping[int, Pool], roles: BackendRoles) -> set[Pool]:
+    """Return the pools with a backend whose role has another name by now. `pools` is keyed by process ID."""
+    return {pool for pid, pool in pools.items() if roles.get(pid, pool.role) != pool.role}
+
+
 async def watch_login_state(
-    connect: Callable[[], Awaitable[Session]], on_stale: Callable[[Collection[Pool]], None]
+    connect: Callable[[], Awaitable[Session]],
+    on_stale: Callable[[Collection[Pool]], None],
+    on_backends: Callable[[BackendRoles], None],
 ) -> None:
-    """Poll the writer's roles and settings, and pass the pools affected by a change to `on_stale`, until cancelled."""
+    """Poll the writer's roles and settings, and pass the pools affected by a change to `on_stale`, until cancelled.
+
+    Between two polls, a role can be created, used and renamed. It then looks like any new role, and only its backends
+    show which pool it has left. So after each change, `on_backends` receives the roles of all backends.
+    """
     known: State | None = None
     failing = False
     while True:
@@ -49,8 +62,9 @@ async def watch_login_state(
                     began = time.monotonic()
                     found = await rows(session, LOGIN_STATE)
                     failing = False
-                    if known is not None and (patterns := await asyncio.to_thread(_compare_states, known, found)):
-                        on_stale(patterns)
+                    if known is not None and known != found:
+                        on_stale(await asyncio.to_thread(_compare_states, known, found))
+                        on_backends(await _read_backend_roles(session))
                     known = found
                     await asyncio.sleep(max(LOOK_S, time.monotonic() - began))  # there may be 100,000 roles
         except psycopg.Error as error:
@@ -60,18 +74,17 @@ async def watch_login_state(
             await asyncio.sleep(LOOK_S)
 
 
+async def _read_backend_roles(session: Session) -> BackendRoles:
+    return {int(str(pid)): _decode(role) for pid, role in await rows(session, _BACKEND_ROLES)}
+
+
 def _compare_states(before: State, after: State) -> set[Pool]:
     """Compare two snapshots of the writer's roles and settings, and return filters for the pools that are now stale.
 
-    If the only difference is one new role, no pool is stale. If there are other differences too, a new role's pools
-    count as stale: another role may have had that name, and been renamed, between the two snapshots.
+    New roles make no pool stale, because some applications log in with a new role each time.
     """
-    if before == after:
-        return set()
-    added = set(after).difference(before)
+    added = {row for row in set(after).difference(before) if row[0] != "role"}
     removed = {row for row in set(before).difference(after) if row[0] != "barred"}
-    if not removed and [row[0] for row in added] == ["role"]:
-        return set()
     return {Pool(_decode(role), _decode(database)) for _, role, database, _ in added | removed}
 
 

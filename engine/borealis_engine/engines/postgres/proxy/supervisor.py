@@ -9,6 +9,7 @@ import logging
 import time
 from collections.abc import Callable, Collection
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from borealis_engine.contract.engines import POSTGRESQL
@@ -19,7 +20,7 @@ from borealis_engine.engines.postgres.proxy.configuration import AUTHORITIES, IN
 from borealis_engine.engines.postgres.proxy.login_relay import LoginRelay
 from borealis_engine.engines.postgres.proxy.pgbouncer import PgBouncer, PoolUsage, ProxyPlace, run_pgbouncer
 from borealis_engine.engines.postgres.proxy.route import Holdup, Route, Target
-from borealis_engine.engines.postgres.proxy.stale_pools import Pool, watch_login_state
+from borealis_engine.engines.postgres.proxy.stale_pools import BackendRoles, Pool, find_renamed_pools, watch_login_state
 from borealis_engine.engines.postgres.proxy.watch import InstanceWatch
 from borealis_engine.engines.postgres.sql.proxy_role import connect_as_proxy, try_lookup
 from borealis_engine.engines.postgres.sql.session import Session
@@ -62,6 +63,7 @@ class ProxySupervisor:
         self._logins = LoginRelay(name, tls, lambda: self._route.target)
         self._stale_plans = 0  # the route's count when prepared statements were last discarded
         self._stale_pools = set[Pool]()  # patterns of the pools that are to be renewed
+        self._backend_roles: BackendRoles = {}  # still to be compared with the pools
         self._moved = asyncio.Event()  # the watch over roles must restart, because the writer or `_is_in_use` changed
         self._is_in_use = True  # False: the cluster may pause, and no pool has a connection that could become stale
         self._due = asyncio.Event()  # PgBouncer may differ from what is wanted
@@ -159,11 +161,16 @@ class ProxySupervisor:
             self._stale_pools.update(patterns)
             self._due.set()
 
+        def note_backends(roles: BackendRoles) -> None:
+            self._backend_roles = roles
+            self._due.set()
+
+        watch = partial(watch_login_state, connect, note_stale, note_backends)
         await self._moved.wait()
         async with asyncio.TaskGroup() as group:
             while True:
                 self._moved.clear()
-                watching = group.create_task(watch_login_state(connect, note_stale)) if self._is_in_use else None
+                watching = group.create_task(watch()) if self._is_in_use else None
                 await self._moved.wait()
                 if watching is not None:
                     watching.cancel()
@@ -229,6 +236,9 @@ class ProxySupervisor:
             self._stale_plans = self._route.stale_plans
             await pgbouncer.discard_statements()
         await pgbouncer.end_discarding()
+        if self._backend_roles:
+            roles, self._backend_roles = self._backend_roles, {}
+            self._stale_pools.update(find_renamed_pools(await pgbouncer.list_backends(), roles))
         if self._stale_pools:
             patterns, self._stale_pools = self._stale_pools, set()
             await pgbouncer.renew_pools(patterns)
