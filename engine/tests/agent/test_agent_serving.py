@@ -195,10 +195,12 @@ async def test_a_stopped_writer_refuses_connections_while_its_successor_takes_ov
     writer, reader = pair
     loop = asyncio.get_running_loop()
     assert writer.process is not None
+    server = Path(f"/proc/{writer.server_pid()}")
     began = loop.time()
     writer.process.terminate()
     await writer.until(lambda status: status.role is Role.STOPPED)
-    await eventually(lambda: not writer.server_pids(), seconds=DEADLINE_S, every=0.01)
+    # An exiting mysqld leaves `server_pids` with its first thread, but its port stays open until the last one ends
+    await eventually(lambda: not writer.server_pids() and not server.exists(), seconds=DEADLINE_S, every=0.01)
     assert await reader.post(names.PROMOTE) == 202
     with pytest.raises(dialect.connection_error, match="refused"):
         await writer.connect(SPEC)
