@@ -29,6 +29,7 @@ RESTS = dict.fromkeys(("instance.agent.travel.resync.REST_S", "instance.agent.tr
 COLD = {
     "instance.cache.fetching.hot_pages.FIRST_S": 3600.0
 }  # all of this database would be hot, and no instance stay sparse
+WATCHFUL = {"instance.cache.cache_keeper.REST_S": 0.002}
 RESTING = {ENV_CONSTANTS: json.dumps(HURRIED | RESTS | COLD | SHARDED)}
 
 
@@ -59,12 +60,15 @@ class Pods:
 async def pods(folder, engine, monkeypatch, request):
     """An encrypted volume whose writer began as a reader, from a page image with the table `large`.
 
-    With the parameter "sparse", instances fetch only the pages that they read.
+    With the parameter "sparse", instances fetch only the pages that they read. With "watchful", the reader measures
+    its disk constantly, so it fails if a directory is moved while its cache is still in use.
     """
+    variant = getattr(request, "param", "")
+    constants = HURRIED | COLD | SHARDED | (WATCHFUL if variant == "watchful" else {})
     monkeypatch.setenv(names.ENV_HASTY_IMAGES, "true")  # storage nodes drop unused blobs within seconds
-    monkeypatch.setenv(ENV_CONSTANTS, json.dumps(HURRIED | COLD | SHARDED))
+    monkeypatch.setenv(ENV_CONSTANTS, json.dumps(constants))
     nodes = StorageNodes(folder, cluster="shop", lease_s=6.0).encrypt()
-    nodes.config = replace(nodes.config, copy_on_write=getattr(request, "param", "") == "sparse")
+    nodes.config = replace(nodes.config, copy_on_write=variant == "sparse")
     async with writing(nodes) as first:
         backup = Backup(first.nodes, folder)
         second = Agent(first.nodes, folder, 2)
@@ -201,6 +205,7 @@ async def test_the_writer_gives_its_files_up_once_another_one_has_served(pods):
     assert await read_numbers(writer, SPEC) == [1, 2]
 
 
+@pytest.mark.parametrize("pods", ["watchful"], indirect=True)
 async def test_a_backtrack_needs_no_writer(pods):
     reader = pods.reader
     before = await read_clock(pods.writer, SPEC)

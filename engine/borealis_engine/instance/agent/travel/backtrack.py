@@ -163,6 +163,8 @@ class Backtracker:
             reason = str(error) or "the storage nodes are too slow"
             log.warning("backtrack %s is interrupted: %s", prepared.name, reason)
         else:  # clients wait for the next server, which starts before the restored files are deleted
+            if prepared.restored.cache is not None:
+                await prepared.restored.cache.freeze()  # eviction would use the directory's old name
             with suppress(OSError):  # then they are deleted now
                 self._trash.add(prepared.restored.data.rename(self._setup.fresh("data")))
         finally:

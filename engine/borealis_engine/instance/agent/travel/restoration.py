@@ -23,6 +23,7 @@ from borealis_engine.instance.agent.replica import Replica
 from borealis_engine.instance.agent.travel.origin import Origin
 from borealis_engine.instance.agent.travel.reaching import SOURCE_S, STEP, await_replay
 from borealis_engine.instance.cache.fetching.missing_pages import is_available
+from borealis_engine.instance.cache.page_cache import PageCache
 from borealis_engine.instance.directory.capture import Capture, Captured
 from borealis_engine.instance.directory.data_directory import KeptDirectory, fits
 from borealis_engine.instance.directory.write_notes import WriteNotes
@@ -73,6 +74,7 @@ class Restored:
     engine: SqlEngine  # whose files the directory has; after a major upgrade, another one than the image's
     log: LogFormat  # of the image's volume
     data: Path
+    cache: PageCache | None  # of the directory that was made from `image`
     capture: Capture
     stream: BlobStream | None  # gets the blobs that the disk cannot hold; None if no image will be published
 
@@ -144,6 +146,7 @@ class Recovered:
             engine=engine,
             log=log_format,
             data=data,
+            cache=self.replica.cache,
             capture=self.capture,
             stream=stream,
         )

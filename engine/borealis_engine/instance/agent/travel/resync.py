@@ -282,6 +282,7 @@ class Resync:
             engine=self._engine,
             log=self._engine.log.with_alignment(directory.image.alignment),
             data=directory.path,
+            cache=directory.cache,
             capture=await self._begin_capture(changes, history),
             stream=stream,
         )
