@@ -14,7 +14,7 @@ import pytest
 from borealis_engine.contract.names import ENV_HASTY_IMAGES
 from borealis_engine.engines.postgres.testing import place
 from borealis_engine.testing.programs import PROGRAMS, find_programs
-from borealis_engine.testing.waiting import eventually_sync
+from borealis_engine.testing.waiting import DEADLINE_S, eventually_sync
 from borealis_local import sessions
 from borealis_local.local_cluster import LocalCluster
 from borealis_local.soak.startup import start_cluster
@@ -214,5 +214,6 @@ def check_replication(remains, stock):
             replica.ask("start replica user = 'feed' password = 'secret'")
         stock.ask("insert into customers values (2, 'replicated')")
         # MySQL's replica starts from the export, so it first replays the 80,000 updates of `check_durability`
-        eventually_sync(lambda: replica.ask("select id from customers where id = 2"), replica.read_log, seconds=240)
+        seconds = 240 if stock.is_mysql else DEADLINE_S
+        eventually_sync(lambda: replica.ask("select id from customers where id = 2"), replica.read_log, seconds=seconds)
         stock.ask("delete from customers where id = 2")
