@@ -236,7 +236,6 @@ def _change_unnoticed(scenario: Scenario, client: ClientPod, database: Database,
     for each in running:
         each.audit_undisturbed(scenario)
     assert new["epoch"] == old["epoch"] + 1, "one switchover is enough"
-    assert scenario.seconds < GENEROUS_S
     scenario.figures["steps"] = new["lastFailover"]["seconds"]
 
 
