@@ -119,15 +119,16 @@ async def test_the_proxy_watches_all_roles(server, monkeypatch):
     monkeypatch.setattr(stale_pools, "LOOK_S", 0.01)
     stale = set()
 
-    async def change_role(connection):
-        await connection.execute("alter role r7 set work_mem = '5MB'")
-        return stale_pools.Pool("r7", "") in stale
+    async def change_role(connection, name):
+        await connection.execute(f"alter role {name} set work_mem = '5MB'")
+        return stale_pools.Pool(name, "") in stale
 
     async with session(server) as connection, session(server) as watched:
-        watching = stale_pools.watch_login_state(lambda: asyncio.sleep(0, watched), stale.update, lambda roles: None)
+        watching = stale_pools.LoginWatch(stale.update, lambda roles: None).run(lambda: asyncio.sleep(0, watched))
         watch = asyncio.create_task(watching)
         try:
-            await without_stall(eventually(lambda: change_role(connection), every=0.1))
+            await without_stall(eventually(lambda: change_role(connection, "r7"), every=0.1))  # the first poll
+            await without_stall(eventually(lambda: change_role(connection, "r8"), every=0.1))
         finally:
             watch.cancel()
             await asyncio.wait([watch])

@@ -450,6 +450,7 @@ async def test_new_clients_get_what_a_new_session_would(
     await eventually(has_effect, seconds=10, every=0.1)
 
 
+@pytest.mark.core
 @pytest.mark.parametrize("is_renamed", [True, False], ids=["renamed", "unchanged"])
 async def test_a_role_that_is_used_before_the_proxy_has_seen_it_keeps_its_pool_unless_it_was_renamed(
     cluster: ProxiedCluster, is_renamed: bool
@@ -486,6 +487,38 @@ async def test_a_role_that_is_used_before_the_proxy_has_seen_it_keeps_its_pool_u
     [(user, backend)] = await ask(address, "select user, pg_backend_pid()", **login)
     assert user == name
     assert (backend == first) != is_renamed
+
+
+@pytest.mark.core
+@pytest.mark.parametrize(
+    ("number", "change"), [(5, "set work_mem = '6MB'"), (6, "reset work_mem")], ids=["set", "reset"]
+)
+async def test_a_change_by_the_first_client_of_an_idle_serverless_proxy_reaches_later_clients(
+    cluster: ProxiedCluster, number: int, change: str
+) -> None:
+    writer = cluster.writer.address
+    name = f"early_{number}"
+    login = {"user": name, "password": "p"}
+    await ask(writer, f"create role {name} login password 'p'", f"alter role {name} set work_mem = '5MB'")
+    sessions = f"select pid from pg_stat_activity where usename = '{PROXY_ROLE}'"
+    others = {pid for (pid,) in await ask(writer, sessions)}
+    pod = cluster.make_pod(number)
+    pod.settings = replace(pod.settings, may_pause=True)
+
+    async def is_idle() -> bool:
+        return {pid for (pid,) in await ask(writer, sessions)} <= others
+
+    async with pod.running():
+        await ask(pod.address, "select", **login)
+        await eventually(is_idle, "the proxy keeps a session", every=0.1)
+        await pod.process.freeze()  # PgBouncer continues, and the supervisor does not notice the client yet
+        try:
+            await ask(pod.address, f"alter role {name} {change}", **login)
+        finally:
+            pod.process.send_signal(signal.SIGCONT)
+
+        renewed = "select 1 where current_setting('work_mem') <> '5MB'"
+        await eventually(partial(ask, pod.address, renewed, **login), "the pool is not renewed", every=0.1)
 
 
 async def test_a_renewal_under_load_gives_no_error_and_spares_other_databases(cluster: ProxiedCluster) -> None:

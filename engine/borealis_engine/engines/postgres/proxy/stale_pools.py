@@ -43,35 +43,43 @@ def find_renamed_pools(pools: Mapping[int, Pool], roles: BackendRoles) -> set[Po
     return {pool for pid, pool in pools.items() if roles.get(pid, pool.role) != pool.role}
 
 
-async def watch_login_state(
-    connect: Callable[[], Awaitable[Session]],
-    on_stale: Callable[[Collection[Pool]], None],
-    on_backends: Callable[[BackendRoles], None],
-) -> None:
-    """Poll the writer's roles and settings, and pass the pools affected by a change to `on_stale`, until cancelled.
+class LoginWatch:
+    """Polls the writer's roles and settings, and passes the pools affected by a change to `on_stale`.
 
     Between two polls, a role can be created, used and renamed. It then looks like any new role, and only its backends
     show which pool it has left. So after each change, `on_backends` receives the roles of all backends.
     """
-    known: State | None = None
-    failing = False
-    while True:
-        try:
-            async with await connect() as session:
-                while True:
-                    began = time.monotonic()
-                    found = await rows(session, LOGIN_STATE)
-                    failing = False
-                    if known is not None and known != found:
-                        on_stale(await asyncio.to_thread(_compare_states, known, found))
-                        on_backends(await _read_backend_roles(session))
-                    known = found
-                    await asyncio.sleep(max(LOOK_S, time.monotonic() - began))  # there may be 100,000 roles
-        except psycopg.Error as error:
-            if not failing:
-                log.info("could not check the writer for changed roles and settings, will retry: %s", error)
-            failing = True
-            await asyncio.sleep(LOOK_S)
+
+    def __init__(
+        self, on_stale: Callable[[Collection[Pool]], None], on_backends: Callable[[BackendRoles], None]
+    ) -> None:
+        self._on_stale = on_stale
+        self._on_backends = on_backends
+        self._known: State = []  # outlasts `run`, because a pool may open and change a role before the next first poll
+
+    async def run(self, connect: Callable[[], Awaitable[Session]]) -> None:
+        """Poll until cancelled. A later call also reports what has changed in between."""
+        failing = False
+        while True:
+            try:
+                async with await connect() as session:
+                    while True:
+                        began = time.monotonic()
+                        await self._poll(session)
+                        failing = False
+                        await asyncio.sleep(max(LOOK_S, time.monotonic() - began))  # there may be 100,000 roles
+            except psycopg.Error as error:
+                if not failing:
+                    log.info("could not check the writer for changed roles and settings, will retry: %s", error)
+                failing = True
+                await asyncio.sleep(LOOK_S)
+
+    async def _poll(self, session: Session) -> None:
+        found = await rows(session, LOGIN_STATE)
+        if found != self._known:
+            self._on_stale(await asyncio.to_thread(_compare_states, self._known, found))
+            self._on_backends(await _read_backend_roles(session))
+            self._known = found
 
 
 async def _read_backend_roles(session: Session) -> BackendRoles:

@@ -9,7 +9,6 @@ import logging
 import time
 from collections.abc import Callable, Collection
 from contextlib import suppress
-from functools import partial
 from typing import Final
 
 from borealis_engine.contract.engines import POSTGRESQL
@@ -20,7 +19,7 @@ from borealis_engine.engines.postgres.proxy.configuration import AUTHORITIES, IN
 from borealis_engine.engines.postgres.proxy.login_relay import LoginRelay
 from borealis_engine.engines.postgres.proxy.pgbouncer import PgBouncer, PoolUsage, ProxyPlace, run_pgbouncer
 from borealis_engine.engines.postgres.proxy.route import Holdup, Route, Target
-from borealis_engine.engines.postgres.proxy.stale_pools import BackendRoles, Pool, find_renamed_pools, watch_login_state
+from borealis_engine.engines.postgres.proxy.stale_pools import BackendRoles, LoginWatch, Pool, find_renamed_pools
 from borealis_engine.engines.postgres.proxy.watch import InstanceWatch
 from borealis_engine.engines.postgres.sql.proxy_role import connect_as_proxy, try_lookup
 from borealis_engine.engines.postgres.sql.session import Session
@@ -149,7 +148,7 @@ class ProxySupervisor:
     async def _watch_roles(self) -> None:
         """Poll the current writer for changed roles and settings, and mark the affected connection pools for renewal.
 
-        Polling starts over when the writer changes, because all connections to a new writer are fresh.
+        Polling reconnects when the writer changes. It stops while it would keep a serverless cluster from pausing.
         """
 
         async def connect() -> Session:
@@ -165,12 +164,12 @@ class ProxySupervisor:
             self._backend_roles = roles
             self._due.set()
 
-        watch = partial(watch_login_state, connect, note_stale, note_backends)
+        watch = LoginWatch(note_stale, note_backends)
         await self._moved.wait()
         async with asyncio.TaskGroup() as group:
             while True:
                 self._moved.clear()
-                watching = group.create_task(watch()) if self._is_in_use else None
+                watching = group.create_task(watch.run(connect)) if self._is_in_use else None
                 await self._moved.wait()
                 if watching is not None:
                     watching.cancel()
