@@ -84,7 +84,6 @@ ifeq ($(findstring mysql,$(ENGINE)),)
 	tools/prepare pgbouncer
 else
 	tools/prepare mysql
-	tools/prepare mysql-9.7 || echo "going on without MySQL's major upgrade" >&2
 endif
 
 test-tables: setup

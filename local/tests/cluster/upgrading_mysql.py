@@ -1,19 +1,20 @@
 """What the tests of MySQL's major upgrade share: a cluster with an application, and consumers of its binlog."""
 
 import os
-import subprocess
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
 from borealis_engine.contract.names import ENV_MYSQL_BIN
-from borealis_engine.testing.programs import PROGRAMS, find_programs
+from borealis_engine.testing.programs import find_programs
 from borealis_local.local_cluster import LocalCluster
 from borealis_local.soak.startup import start_cluster
 from borealis_manage.mysql_uri import parse_mysql_uri
 
 from tests.stock_mysql import FILL, SHOP, ask
+
+from ..tour.servers import prepare_next_mysql
 
 UPGRADE = ("upgrade", "shop", "--to", "9.7")
 UNDO = ("upgrade", "shop", "--undo")
@@ -47,7 +48,7 @@ CONTENT = (
 
 def with_both_series() -> dict[str, str]:
     """Return the environment of a local mode that has MySQL 8.4 and 9.7."""
-    subprocess.run([PROGRAMS.parent / "tools/prepare", "mysql-9.7"], check=False)  # `find_programs` checks
+    prepare_next_mysql()
     folders = os.pathsep.join(str(find_programs(name)) for name in ("mysql", "mysql-9.7"))
     return {ENV_MYSQL_BIN: folders}
 
