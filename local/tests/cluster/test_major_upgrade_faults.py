@@ -13,6 +13,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.slow, pytest.mark.long]
 UPGRADE = ("upgrade", "shop", "--to", "18")
 UNDO = ("upgrade", "shop", "--undo")
 ROWS = "select count(*) from borealis_ledger"
+DROP_SLOTS = "select pg_drop_replication_slot(slot_name) from pg_replication_slots where slot_type = 'logical'"
 
 
 @pytest.fixture(scope="module")
@@ -52,6 +53,7 @@ def local(scratch: Path) -> Iterator[LocalCluster]:
 )
 def test_no_commit_is_lost(local: LocalCluster, victim: str, steps: list[str], undo_steps: list[str]) -> None:
     local.until(lambda: local.healthy(1) and local.settled(), "the cluster is not healthy")
+    local.ask(DROP_SLOTS)  # the undo of the previous case has restored its slot
     with consuming(local), local.ledger(rate=30) as ledger:
         follow(local, *UPGRADE, faults=dict.fromkeys(steps, kill(local, victim)))
         ledger.await_commit(since=time.time())
@@ -64,4 +66,3 @@ def test_no_commit_is_lost(local: LocalCluster, victim: str, steps: list[str], u
     assert read_version(local) == "17"
     assert 0 < local.ask(ROWS)[0] < rows
     check_integrity(local)
-    local.ask("select pg_drop_replication_slot(slot_name) from pg_replication_slots where slot_type = 'logical'")
