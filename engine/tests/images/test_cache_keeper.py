@@ -3,6 +3,9 @@
 import asyncio
 import errno
 import math
+import time
+from collections import defaultdict
+from itertools import pairwise
 
 import pytest
 from borealis_engine.instance.cache import cache_keeper
@@ -120,6 +123,23 @@ async def test_without_space_on_the_storage_nodes_only_the_growth_of_files_fails
     await cached.run("os.unlink('sort.tmp')")
     await eventually(lambda: not cached.cache.usage.refusal, seconds=60)
     assert await cached.run(FILL + "print(attempt(opened('sort.tmp'), 8))") == "done"
+
+
+async def test_slow_uploads_that_are_refused_leave_most_of_the_time_to_clean_pages(cached, monkeypatch):
+    attempts = defaultdict(list)  # when each upload began and ended, by round
+
+    async def refuse_slowly(blob, **options):
+        times = attempts[cached.cache._keeper._rounds]
+        times.append(time.monotonic())
+        await asyncio.sleep(0.5)
+        times.append(time.monotonic())
+        raise SpillRefused("the storage nodes are full")
+
+    monkeypatch.setattr(cache_keeper, "REFUSED_S", 0.5)
+    monkeypatch.setattr(cached.store, "put", refuse_slowly)
+    assert await cached.run(FILL + f"print(attempt(opened('sort.tmp'), {2 * DISK}))") == "ENOSPC"
+    await eventually(lambda: len(attempts) >= 3, seconds=60)
+    assert min(later[0] - earlier[-1] for earlier, later in pairwise(attempts.values())) >= 1.5
 
 
 async def test_a_refusal_is_reported_without_interruption_while_reads_evict_clean_pages(cached, monkeypatch):

@@ -37,6 +37,8 @@ WATCH_S: Final = 1.0  # likewise while spilled pages or a deleted file may be fr
 AGAIN_S: Final = 0.02  # first pause after a round that has freed nothing
 REFUSED_S: Final = 30.0  # seconds for which writes wait while the storage nodes refuse pages: their claims may grow
 FORGOTTEN_S: Final = 120.0  # the REFUSED_S period starts over after this long without a refusal
+REFUSED_PAUSE_FACTOR: Final = 3  # uploads pause for this many times as long as the refused ones took
+LONGEST_REFUSED_PAUSE_S: Final = 5.0
 ROUND_PAGES: Final = 4 * BLOB_PAGES  # the most pages that one round frees
 GRANT: Final = MIB  # bytes that the server may write without asking again, once nothing can be freed
 AT_LIMIT: Final = "the spilled pages have reached their limit (spec.storage.spillLimit)"
@@ -241,6 +243,7 @@ class CacheKeeper:
 
     async def _run_round(self) -> bool:
         """Run one round of eviction, spilling and compaction. Return whether space was short."""
+        began = time.monotonic()
         self._measure_disk()
         lack = self._limits.ample + self._largest_demand - self._disk.free
         try:
@@ -255,7 +258,7 @@ class CacheKeeper:
             if self._spilled.has_garbage and time.monotonic() >= self._spill_at:
                 await self._spilled.compact()
         except (SpillRefused, BlobUnavailable, ManifestMalformed) as error:
-            self._note_failed_upload(error)
+            self._note_failed_upload(error, took_s=time.monotonic() - began)
         except OSError as error:
             self.failed_rounds += 1
             if error.errno != errno.EBUSY:  # a process of the server is slow
@@ -335,13 +338,16 @@ class CacheKeeper:
         self._refused_since = math.inf
         self._spill_backoff.reset()
 
-    def _note_failed_upload(self, error: Exception) -> None:
+    def _note_failed_upload(self, error: Exception, *, took_s: float) -> None:
+        """Delay the next upload. A refusal comes only after the pages were packed, and no page is evicted meanwhile."""
         if not self._spill_error:
             log.warning("could not spill changed pages to the storage nodes, will retry: %s", error)
         self._spill_error = f"changed pages cannot be spilled: {error}"
-        self._spill_at = time.monotonic() + self._spill_backoff.next_pause()
+        pause_s = self._spill_backoff.next_pause()
         if isinstance(error, SpillRefused):
             self._refused_since = min(self._refused_since, time.monotonic())
+            pause_s = max(pause_s, min(REFUSED_PAUSE_FACTOR * took_s, LONGEST_REFUSED_PAUSE_S))
+        self._spill_at = time.monotonic() + pause_s
 
     def _note_exhausted(self, reason: str) -> None:
         if reason != self._spill_error:
