@@ -274,6 +274,25 @@ async def test_the_survey_pauses_by_its_cost_and_leaves_an_idle_server_alone(con
         assert source.batches == batches
 
 
+@pytest.mark.parametrize(("seconds", "listed"), [((4, 0, 0), 3), ((0, 4, 0), 3), ((4, 4, 0), 2)])
+async def test_only_a_repeated_delay_postpones_the_list_of_databases(context, monkeypatch, seconds, listed):
+    source = context.source
+    monkeypatch.setattr(survey, "time", SimpleNamespace(monotonic=lambda: source.now))
+    delays = iter(seconds)
+
+    async def list_databases():
+        source.now += next(delays)
+        return {name: name for name in source.ratios}
+
+    source.list_databases = list_databases
+    surveyor = survey.SchemaSurvey(context, None, object)
+    for name in ("first", "second", "third"):
+        source.ratios[name] = []
+        source.now += 15
+        await surveyor.take_due_steps()
+    assert len(context.collected.databases) == listed
+
+
 async def test_a_cheap_survey_waits_five_minutes_or_for_a_new_database(context, monkeypatch):
     source = context.source
     monkeypatch.setattr(survey, "time", SimpleNamespace(monotonic=lambda: source.now))

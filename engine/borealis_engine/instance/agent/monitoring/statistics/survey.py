@@ -1,7 +1,8 @@
 """Collects the statistics whose cost grows with the schema: the list of databases, their sizes, and their sequences.
 
 Invariant: after collecting one of these statistics, the agent pauses for PAUSE_FACTOR times as long as that took, up to
-LONGEST_PAUSE_S. Only a change of the monitoring settings ends the pause early.
+LONGEST_PAUSE_S. Only a change of the monitoring settings ends the pause early. The list and the sizes repeat the same
+work, so the shorter of their last two durations counts: one stall of four seconds must not suspend them for an hour.
 """
 
 import asyncio
@@ -34,9 +35,18 @@ class _PacedStep:
     name: CollectionStep
     work: Callable[[], Awaitable[None]]
     intervals: int = 0  # of its shortest pause
+    repeats_work: bool = True  # whether each run costs about as much as the previous one
+    last_s: float = 0.0  # the duration of its previous run
     due: float = 0.0  # the end of the pause for its cost, on the monotonic clock
     fresh_until: float = 0.0  # the end of its shortest pause
     settled: object = None  # the inputs of its last success while idle, when no commit is about to become visible
+
+    def pause_after(self, began: float, ended: float) -> None:
+        """Postpone the next run in proportion to the cost of this one."""
+        took_s = ended - began
+        cost_s = min(took_s, self.last_s) if self.repeats_work else took_s
+        self.last_s = took_s
+        self.due = ended + min(PAUSE_FACTOR * cost_s, LONGEST_PAUSE_S)
 
 
 class SchemaSurvey:
@@ -59,7 +69,7 @@ class SchemaSurvey:
         self._steps = (
             _PacedStep(CollectionStep.DATABASES, self._list_databases),
             _PacedStep(CollectionStep.SIZES, self._measure_sizes, SHORTEST_PAUSE),
-            _PacedStep(CollectionStep.SEQUENCES, self._scan_sequences, SHORTEST_PAUSE),
+            _PacedStep(CollectionStep.SEQUENCES, self._scan_sequences, SHORTEST_PAUSE, repeats_work=False),
         )
 
     async def run(self) -> None:
@@ -94,8 +104,7 @@ class SchemaSurvey:
                 if not is_unfinished:  # a round has seen only what was there when it began
                     step.settled = inputs
                     step.fresh_until = began + step.intervals * self._settings.interval_s
-            ended = time.monotonic()
-            step.due = ended + min(PAUSE_FACTOR * (ended - began), LONGEST_PAUSE_S)
+            step.pause_after(began, time.monotonic())
 
     async def _list_databases(self) -> None:
         folders = await self._context.source.list_databases()
