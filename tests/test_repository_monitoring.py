@@ -129,6 +129,15 @@ def test_the_chart_brings_them_where_they_are_asked_for(kind: str) -> None:
 
 
 @pytest.mark.skipif(not shutil.which("helm"), reason="helm is not installed")
+@pytest.mark.parametrize(("value", "suffix"), [(".html", ".html"), ("", ""), ("null", ".md")])
+def test_the_links_have_the_suffix_of_the_published_pages(value: str, suffix: str) -> None:
+    rendered = render("--set", f"monitoring.alerts.enabled=true,monitoring.alerts.runbookSuffix={value}")
+    [alerts] = [document for document in rendered if document["kind"] == "PrometheusRule"]
+    urls = {rule["annotations"]["runbook_url"] for group in alerts["spec"]["groups"] for rule in group["rules"]}
+    assert urls == {f"docs/runbooks/{runbook.address.replace('.md', suffix)}" for runbook in SECTIONS.values()}
+
+
+@pytest.mark.skipif(not shutil.which("helm"), reason="helm is not installed")
 def test_the_chart_brings_none_of_them_unasked() -> None:
     assert {d["kind"] for d in render()} & {"PodMonitor", "PrometheusRule", "ConfigMap"} == set()
 

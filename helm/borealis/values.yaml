@@ -118,6 +118,8 @@ monitoring:
     labels: {}
     # The URL at which you publish docs/runbooks. Each alert appends its page and its anchor.
     runbooks: docs/runbooks
+    # The file name extension of the published pages: .html for the output of `make site`, or empty for none.
+    runbookSuffix: .md
 
 serviceAccount:
   # Name of the operator's ServiceAccount. Defaults to the name of the release.

@@ -53,7 +53,8 @@ data:
 {{- end }}
 {{- with .Values.monitoring.alerts }}
 {{- if .enabled }}
-{{- $rules := $.Files.Get "monitoring/alerts.yaml" | replace "RUNBOOKS/" (printf "%s/" .runbooks) }}
+{{- $rules := $.Files.Get "monitoring/alerts.yaml" | replace ".md#" (printf "%s#" (dig "runbookSuffix" ".md" .)) }}
+{{- $rules = replace "RUNBOOKS/" (printf "%s/" .runbooks) $rules }}
 ---
 {{- if eq .kind "PrometheusRule" }}
 apiVersion: monitoring.coreos.com/v1
