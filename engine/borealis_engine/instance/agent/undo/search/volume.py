@@ -7,6 +7,7 @@ from functools import partial
 from typing import Final
 
 from borealis_engine.contract.volume import Lsn, format_lsn
+from borealis_engine.instance.agent.undo.search.pinning import ImageLists, pin_oldest
 from borealis_engine.instance.agent.undo.search.stretches import LogStretch, SearchStart
 from borealis_engine.instance.images.image_choice import ImageChoice
 from borealis_engine.instance.images.starting_image import StartingImage
@@ -18,9 +19,8 @@ from borealis_engine.volume.client.log.committed_end import find_committed_end
 from borealis_engine.volume.client.log.log_source import LogSource, NearestLogSource
 from borealis_engine.volume.client.log.log_until import LogUntil
 from borealis_engine.volume.client.members import Members
-from borealis_engine.volume.core.attachable import by_age, find_attachable
 from borealis_engine.volume.core.history import backtracks, epoch_of, includes
-from borealis_engine.volume.core.messages import History, ImageList
+from borealis_engine.volume.core.messages import History
 from borealis_engine.volume.proto.image import Image
 from borealis_engine.volume.transport.tasks import start_task
 
@@ -51,8 +51,7 @@ class SearchedVolume:
         """
         try:
             async with asyncio.timeout(ANSWER_S):
-                lists = await self._list_images()
-                held = sorted(find_attachable(lists), key=by_age)
+                held, lists = await pin_oldest(self._list_images, self._images.connections.config)
                 if held:
                     pin = partial(self._images.list_images, using=held[0].manifest)
                     self._pinning = start_task(repeat(pin), "the renewal of a page image's pin")
@@ -61,7 +60,8 @@ class SearchedVolume:
             raise FeedBroken("too few storage nodes answer") from error
         history = self.history
         images = {each.end: (each.made_at, each.epoch) for each in held if includes(history, each.epoch, each.end)}
-        if len(history) > 1 and all(each.floor <= history[0].start for each in lists) and await self._began_empty():
+        is_untrimmed = all(each.floor <= history[0].start for each in lists.values())
+        if len(history) > 1 and is_untrimmed and await self._began_empty():
             images.setdefault(history[1].start, (0.0, history[0].epoch))
         branches = backtracks(history)
         return [
@@ -145,11 +145,11 @@ class SearchedVolume:
             raise FeedBroken("a storage node has missed the last failover")
         return min([end, *(entry.start for entry in theirs if entry.epoch > epoch_of(self.history))])
 
-    async def _list_images(self) -> list[ImageList]:
+    async def _list_images(self, using: str) -> ImageLists:
         backoff = Backoff(PAUSE_S)
-        while len(lists := await self._images.list_images()) < self._images.connections.config.read_quorum:
+        while len(lists := await self._images.list_images(using=using)) < self._images.connections.config.read_quorum:
             await backoff.wait()
-        return list(lists.values())
+        return lists
 
     async def _find_end(self) -> tuple[History, Lsn]:
         try:
