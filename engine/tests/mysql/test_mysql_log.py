@@ -206,16 +206,34 @@ async def test_a_full_disk_is_not_blamed_on_the_transaction(monkeypatch, error, 
     assert remedy in watched.error
 
 
-async def test_replay_gets_time_to_go_on_before_the_sessions_beside_a_blocker_are_ended(monkeypatch):
-    async def rows(query):
-        return [("Waiting for table metadata lock",)] if query == applier._STATES else []
+@pytest.mark.parametrize(
+    ("looks", "all_ended_at"),
+    [
+        pytest.param({0: "blocker", 11: "blocker", 11.1: "unknown", 14: "unknown"}, [14], id="a second wait"),
+        pytest.param({0: "blocker", 11: "unknown", 11.1: "idle"}, [], id="the blocker leaves between two queries"),
+        pytest.param({0: "blocker", 11: "blocker", 14: "unknown", 14.1: "idle"}, [], id="replay resumes slowly"),
+        pytest.param({0: "blocker", 11: "unknown", 12: "blocker", 14: "unknown"}, [], id="a blocker in between"),
+        pytest.param({0: "blocker", 11: "unknown", 12: "idle", 13: "blocker", 24: "unknown"}, [], id="a later wait"),
+        pytest.param({0: "unknown", 11: "unknown", 12: "unknown", 13.1: "unknown"}, [13.1], id="never identified"),
+    ],
+)
+async def test_all_sessions_are_ended_only_if_a_wait_stays_without_a_known_blocker(monkeypatch, looks, all_ended_at):
+    ended = []
 
-    end_blockers = AsyncMock(side_effect=[True, False, True])
-    monkeypatch.setattr(applier, "end_blockers", end_blockers)
+    async def rows(query):
+        return [("Waiting for table metadata lock",)] if query == applier._STATES and looks[now] != "idle" else []
+
+    async def end_blockers(sessions, reason, *, or_all):
+        if or_all and looks[now] == "unknown":
+            ended.append(now)
+        return or_all or looks[now] == "blocker"
+
     watched = applier.Applier(SimpleNamespace(rows=rows), Lsn(5), None)
-    for now in (0, 11, 11.1, 14):
+    monkeypatch.setattr(applier, "end_blockers", end_blockers)
+    monkeypatch.setattr(applier, "time", SimpleNamespace(monotonic=lambda: now))
+    for now in looks:
         await watched._examine(now)
-    assert [call.kwargs["or_all"] for call in end_blockers.await_args_list] == [True, False, True]
+    assert ended == all_ended_at
 
 
 async def test_a_feed_whose_server_dies_while_it_reconnects_stays_disconnected():

@@ -22,6 +22,7 @@ from borealis_engine.volume.transport.tasks import stop_tasks
 log = logging.getLogger(__name__)
 STALL_S: Final = 0.1  # seconds without progress before the agent diagnoses the stall, and between two diagnoses
 PATIENCE_S: Final = 10.0  # seconds for which clients may block replay, unless a promotion waits
+UNEXPLAINED_S: Final = 2.0  # further seconds without an identified blocker, before all clients are terminated
 PREPARED_S: Final = 3.0  # seconds for which replay may wait for a prepared transaction, which only later log can end
 RETRY_S: Final = 10.0  # seconds between two attempts to apply a failing transaction
 WAIT_S: Final = 0.1  # timeout in seconds of a single wait for a transaction
@@ -61,8 +62,8 @@ class Applier:
         self._moved_at = time.monotonic()
         self._asked_at = -math.inf
         self._blocked_at = math.inf
+        self._unexplained_at = math.inf  # since when no session has been identified as the cause of the current wait
         self._retried_at = -math.inf
-        self._ended_at = -math.inf  # when blocking sessions were last terminated; replay needs a moment to resume
 
     async def look(self) -> None:
         """Poll `gtid_executed` to update the applied position. If replay has stalled, find the cause and act on it."""
@@ -87,7 +88,7 @@ class Applier:
         self.wait = Wait.LOG if marks.applied == marks.sent else Wait.OTHER
         self.error = ""
         self._moved_at = now
-        self._blocked_at = math.inf
+        self._note_unblocked()
 
     def note_definition(self, seconds: float) -> None:
         """Count the time of a DDL statement. `look` misses short ones, of which little log can have thousands."""
@@ -136,12 +137,24 @@ class Applier:
                 self.wait = Wait.OTHER
                 self.error = "a transaction waits for the row locks of a prepared XA transaction"
             elif self.urgent or now - self._blocked_at > PATIENCE_S:
-                has_waited = now - max(self._blocked_at, self._ended_at) > PATIENCE_S / 5
-                if await end_blockers(sessions, "it blocks replay", or_all=has_waited):
-                    self._ended_at = now
+                await self._end_blockers(now)
         else:
             self.wait = Wait.LOG if all(map(_IDLE.match, states)) else Wait.WORK
-            self._blocked_at = math.inf
+            self._note_unblocked()
+
+    async def _end_blockers(self, now: float) -> None:
+        """Terminate the sessions for which replay was waiting at `now`, or all clients if they remain unidentified.
+
+        One search without a result proves nothing: the blocker may just have ended, or been ended by another task.
+        """
+        if await end_blockers(self._sessions, "it blocks replay", or_all=now - self._unexplained_at > UNEXPLAINED_S):
+            self._unexplained_at = math.inf
+        else:
+            self._unexplained_at = min(self._unexplained_at, time.monotonic())
+
+    def _note_unblocked(self) -> None:
+        self._blocked_at = math.inf
+        self._unexplained_at = math.inf
 
     async def _retry(self, number: int | None, gtid: str | None) -> None:
         """Try to apply the failed transaction row by row, then restart the applier. `number` is MySQL's error code."""
