@@ -37,7 +37,7 @@ from installcheck.report import explain, free, has_same_writer, progress, say
 from installcheck.small_cache import has_cycled_pages, scanning, shrink_caches
 from installcheck.source import Suites, Unavailable, find_suites
 from installcheck.stock import accept_stock_output
-from installcheck.suite import ROLE, judge, run_suite
+from installcheck.suite import ROLE, create_scratch, judge, run_suite
 from installcheck.upgrade import compare_upgrades
 
 PLACES: Final = ("/var/tmp", tempfile.gettempdir())  # the one with more free space is used
@@ -170,7 +170,7 @@ def _run(
     if small_cache:
         _limit_buffers(programs, binaries)
         env[ENV_HASTY_IMAGES] = "true"
-    source = LocalCluster(state=place / "state", scratch=place, env=env, name="source")
+    source = LocalCluster(state=place / "state", scratch=create_scratch(place), env=env, name="source")
     with ThreadPoolExecutor(1 + len(names)) as pool:
         suites = pool.submit(_prepare_suites, place, binaries, names)
         try:

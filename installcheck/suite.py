@@ -25,6 +25,16 @@ def count(output: str) -> tuple[int, int]:
     return len(_PASSED.findall(output)), len(_FAILED.findall(output))
 
 
+def create_scratch(place: Path) -> Path:
+    """Return a new directory for the files that the suites make the server write. Call this before a server starts.
+
+    `place` contains the agent's credentials, so a confined server can use only the entries that exist at its start.
+    """
+    scratch = place / "scratch"
+    scratch.mkdir()
+    return scratch
+
+
 def run_suite(
     name: str, local: LocalCluster, binaries: Binaries, suites: Suites, password: str
 ) -> subprocess.CompletedProcess[str]:

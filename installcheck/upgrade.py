@@ -32,7 +32,7 @@ from installcheck.image_start import SPEC
 from installcheck.report import progress, say
 from installcheck.source import Unavailable, find_suites
 from installcheck.stock import run_as_server, stock_server
-from installcheck.suite import ROLE, count, run_suite
+from installcheck.suite import ROLE, count, create_scratch, run_suite
 
 TARGET: Final = PROGRAMS / "postgresql-18" / "bin"
 DATABASE: Final = "regression"
@@ -63,7 +63,7 @@ def compare_upgrades(place: Path, old: Binaries) -> tuple[int, int]:
         raise Unavailable(f"PostgreSQL {old.major} has no later version: name an earlier one in {ENV_PG_BIN}")
     suites = find_suites(place, old)
     env = {ENV_PG_BIN: f"{old.directory}{os.pathsep}{TARGET}"}
-    local = LocalCluster(state=place / "state", scratch=place, env=env, name="source")
+    local = LocalCluster(state=place / "state", scratch=create_scratch(place), env=env, name="source")
     stock = place / "stock"
     try:
         start_cluster(local, {**SPEC, "engineVersion": str(old.major)}, encrypted=True)
