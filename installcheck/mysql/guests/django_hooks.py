@@ -3,14 +3,13 @@
 import os
 import re
 from typing import Any
-from unittest import TestCase, TestSuite, TextTestResult
+from unittest import TestCase, TextTestResult
 
 import runner_link
 from django.test.runner import DiscoverRunner
-from django.test.utils import iter_test_cases
-from test_sqlite import DEFAULT_AUTO_FIELD, PASSWORD_HASHERS, SECRET_KEY, USE_TZ
+from test_sqlite import PASSWORD_HASHERS, SECRET_KEY, USE_TZ
 
-__all__ = ["DEFAULT_AUTO_FIELD", "PASSWORD_HASHERS", "SECRET_KEY", "USE_TZ"]
+__all__ = ["PASSWORD_HASHERS", "SECRET_KEY", "USE_TZ"]
 
 _SERVER = {"HOST": "MYSQL_HOST", "PORT": "MYSQL_TCP_PORT", "USER": "MYSQL_USER", "PASSWORD": "MYSQL_PWD"}
 DATABASES = {
@@ -18,8 +17,6 @@ DATABASES = {
     for alias, name in (("default", "django"), ("other", "other"))
 }
 TEST_RUNNER = "django_hooks.Runner"
-# It times Python's XML parser, and fails at random on a busy machine
-LEFT_OUT = "serializers.test_deserialization.TestDeserializer.test_crafted_xml_performance"
 
 
 class Result(TextTestResult):
@@ -49,14 +46,10 @@ class Result(TextTestResult):
 
 
 class Runner(DiscoverRunner):  # type: ignore[misc]
-    """Django's runner, with `Result` and without `LEFT_OUT`."""
+    """Django's runner, with `Result`."""
 
     def get_resultclass(self) -> Any:
         return Result
-
-    def load_tests_for_label(self, label: str, discover_kwargs: dict[str, Any]) -> TestSuite:
-        tests = iter_test_cases(super().load_tests_for_label(label, discover_kwargs))
-        return TestSuite(test for test in tests if test.id() != LEFT_OUT)
 
 
 def _label(test: TestCase) -> str:
