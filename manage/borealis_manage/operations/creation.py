@@ -25,6 +25,8 @@ from borealis_manage.progress import Progress
 
 DEFAULT_READERS: Final = 1  # of spec.readers, as the CRD has it
 SHOWN: Final = (ConditionType.READY, ConditionType.PODS_RUNNING)  # these explain why a new cluster is not ready
+# Reasons of condition Ready that a cluster has while it starts normally
+STARTING: Final = ("NoWriter", "NotReady", "Copying", "SettingUp")
 # Reasons of conditions for which the user has to act
 REFUSALS: Final = (
     "ConfigInvalid",
@@ -205,7 +207,7 @@ def creation_progress(cluster: Object, *, readers: bool = False) -> Verdict:
     if status.phase in SHUTDOWN_PHASES:
         clusters.require_running(cluster)
     raise_if_blocked(cluster)
-    return Pending(f"{cluster['metadata']['name']}: {describe_wait(cluster)}", noticed=not status.is_empty)
+    return report_wait(cluster, noticed=not status.is_empty)
 
 
 def raise_if_blocked(cluster: Mapping[str, Any]) -> None:
@@ -219,6 +221,30 @@ def raise_if_blocked(cluster: Mapping[str, Any]) -> None:
             raise Refused(each.message, reason=reason).add_detail(
                 f"DBCluster {name} keeps retrying until you delete it"
             )
+
+
+def report_wait(cluster: Mapping[str, Any], *, noticed: bool = True) -> Pending:
+    """Return why a cluster is not fully ready yet, as a routine step unless a problem is known."""
+    name = cluster["metadata"]["name"]
+    wait = Pending(f"{name}: {describe_wait(cluster)}", noticed=noticed)
+    title = _name_step(cluster)
+    return wait.name_step(f"{name}: {title}") if title else wait
+
+
+def _name_step(cluster: Mapping[str, Any]) -> str:
+    """Return the step in which a cluster starts or changes its readers; empty if it waits for something else."""
+    status = read_status(cluster)
+    ready = status.condition(ConditionType.READY)
+    if status.condition(ConditionType.PODS_RUNNING).is_false:
+        return ""
+    if ready.is_false:
+        return "starting the storage nodes and the writer" if ready.reason in STARTING else ""
+    wanted = clusters.wanted_readers(cluster)
+    if not ready.is_true or status.readers == wanted:
+        return ""
+    if status.readers > wanted:
+        return f"removing readers ({status.readers - wanted} left)"
+    return f"starting the readers ({status.readers} of {wanted} ready)"
 
 
 def describe_wait(cluster: Mapping[str, Any]) -> str:

@@ -97,10 +97,11 @@ def declaration_progress(declared: Object) -> Verdict:
         return Pending(FOR_THE_OPERATOR, noticed=False)
     if ready.is_true and ready.reason != "Secondary":
         return DONE
-    if ready.reason in _TRANSIENT:
-        return Pending(_explain(declared), reason=ready.reason)
     kind = declared["kind"]
     name = declared["metadata"]["name"]
+    if ready.reason in _TRANSIENT:
+        wait = Pending(_explain(declared), reason=ready.reason)
+        return wait.name_step(f"applying {kind} {name}") if ready.reason == "Pending" else wait
     remedy = f"edit or delete it with kubectl, as in `kubectl edit {kind.lower()} {name}`"
     raise Refused(f"{kind} {name}: {_explain(declared)}", reason=ready.reason, remedy=remedy)
 

@@ -1,6 +1,7 @@
 """Manual switchovers. Setting `spec.failover` to the current writer's epoch makes the operator promote a reader."""
 
 from functools import partial
+from typing import Final
 
 from borealis_engine.contract.dbcluster.conditions import ConditionType
 from borealis_engine.contract.dbcluster.phases import PAUSE_PHASES, Phase
@@ -13,6 +14,9 @@ from borealis_manage.operations import clusters, lifecycle
 from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict, Wait
 from borealis_manage.phrases import Action, Argument, see
 from borealis_manage.progress import Progress
+
+# Reasons for which a switchover waits briefly, for example while the previous writer returns as a reader
+ROUTINE: Final = ("Waiting", "CatchingUp", "NoSuccessor")
 
 
 def plan_failover(client: ApiClient, cluster: Object, to: str) -> Object | None:
@@ -103,7 +107,8 @@ def failover_progress(cluster: Object, *, request: Object) -> Verdict:
         return wait
     if postponed := status.condition(ConditionType.SWITCHOVER_READY):
         message = (f"{name}: {postponed.message} (", Argument("cancel"), " withdraws the request)")
-        return Pending(message, reason=postponed.reason)
+        wait = Pending(message, reason=postponed.reason)
+        return wait.name_step(f"{name}: waiting until a reader can take over") if wait.reason in ROUTINE else wait
     return Pending(FOR_THE_OPERATOR, noticed=clusters.is_observed(cluster))
 
 

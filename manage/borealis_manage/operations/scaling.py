@@ -7,7 +7,7 @@ from borealis_engine.contract.dbcluster.status import read_status
 from borealis_manage.errors import InvalidState
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters, creation
-from borealis_manage.operations.waiting import DONE, Pending, Verdict, Wait
+from borealis_manage.operations.waiting import DONE, Verdict, Wait
 from borealis_manage.progress import Progress
 
 # The label on the DBInstances that the operator creates, and its value
@@ -50,4 +50,4 @@ def scaling_progress(cluster: Object, *, own: int) -> Verdict:
     observed = clusters.is_observed(cluster)
     if observed and 0 <= read_status(cluster).readers - clusters.wanted_readers(cluster) <= own:
         return DONE
-    return Pending(f"{cluster['metadata']['name']}: {creation.describe_wait(cluster)}", noticed=observed)
+    return creation.report_wait(cluster, noticed=observed)

@@ -121,7 +121,11 @@ def snapshot_progress(snapshot: Object) -> Verdict:
     """Return the progress of a Snapshot. Raise OperationFailed if it has failed."""
     _refuse_failed(snapshot)
     status = snapshot.get("status") or {}
-    return DONE if status.get("status") == "available" else Pending(_describe(snapshot), noticed="status" in status)
+    if status.get("status") == "available":
+        return DONE
+    wait = Pending(_describe(snapshot), noticed="status" in status)
+    is_pinning = read_condition(snapshot, ConditionType.READY).reason == "Pinning"
+    return wait.name_step("recording the Snapshot on the storage nodes") if is_pinning else wait
 
 
 def _describe(snapshot: Object) -> str:

@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Final
+from typing import Final, Self
 
 from borealis_manage.errors import NotInstalled, RequestFailed, Superseded, TimedOut, Unreachable
 from borealis_manage.kube.client import ApiClient, Object
@@ -35,7 +35,7 @@ class RoutineStep:
     """A short name for a step whose waits are normal, unless they last."""
 
     title: str  # it changes whenever the step advances
-    cause: str  # what the step waits for now
+    cause: Phrase  # what the step waits for now
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +46,10 @@ class Pending:
     noticed: bool = True  # whether an operator has seen the request
     reason: str = ""  # the operator's code for the wait, if it gives one
     step: RoutineStep | None = None  # reported as progress in place of `message`, which a timeout error still has
+
+    def name_step(self, title: str) -> Self:
+        """Return this wait as a routine step, so that progress shows `title`, and the message only if it lasts."""
+        return replace(self, step=RoutineStep(title=title, cause=self.message))
 
 
 type Verdict = Done | Pending

@@ -7,7 +7,7 @@ from borealis_engine.contract.dbcluster.annotations import ANNOTATION_APPLY, ANN
 from borealis_engine.contract.dbcluster.upgrade import CHECK
 from borealis_manage.cli.output import word
 from borealis_manage.errors import Refused
-from borealis_manage.operations import creation, deletion, failovers
+from borealis_manage.operations import creation, declarations, deletion, failovers, scaling, snapshots
 from borealis_manage.operations.maintenance import restarts, stopping, upgrades
 from borealis_manage.operations.regions import switchovers
 from borealis_manage.operations.regions.members import Member
@@ -65,8 +65,70 @@ def test_a_failed_restore_is_known_by_its_reason_or_by_the_words_of_an_older_ope
         ready = {"type": "Ready", "status": "False", "reason": reason, "message": message}
         return creation.creation_progress({"metadata": {"name": "shop"}, "status": {"conditions": [ready]}})
 
-    assert judge("Copying", "reading the source") == Pending("shop: reading the source")
+    assert judge("Copying", "reading the source").message == "shop: reading the source"
     for said in (("RestoreFailed", "any words"), ("Copying", "a: the source's content cannot be restored: b")):
         with pytest.raises(Refused) as raised:
             judge(*said)
         assert raised.value.reason == "RestoreFailed"
+
+
+def reporting(*conditions, **status):
+    """Return an object with conditions, each given as its type, status and reason."""
+    listed = [
+        {"type": kind, "status": str(holds), "reason": reason, "message": "details"}
+        for kind, holds, reason in conditions
+    ]
+    return {
+        "kind": "Database",
+        "metadata": {"name": "shop", "generation": 1},
+        "spec": {"readers": 2, "failover": {"epoch": 1}, "stopped": conditions[0][0] == "Stopped"},
+        "status": {"status": "creating", "observedGeneration": 1, "conditions": listed, **status},
+    }
+
+
+NO_WRITER = ("Ready", False, "NoWriter")
+READY = ("Ready", True, "Available")
+STARTING = "shop: starting the storage nodes and the writer"
+SCALING = partial(scaling.scaling_progress, own=0)
+
+
+@pytest.mark.parametrize(
+    ("judge", "seen", "title"),
+    [
+        (creation.creation_progress, reporting(NO_WRITER), STARTING),
+        (creation.creation_progress, reporting(("Ready", False, "Copying")), STARTING),
+        (stopping.start_progress, reporting(NO_WRITER), STARTING),
+        (stopping.start_progress, reporting(READY, readers=1), "shop: starting the readers (1 of 2 ready)"),
+        (SCALING, reporting(READY, readers=3), "shop: removing readers (1 left)"),
+        (stopping.stop_progress, reporting(("Stopped", False, "BackingUp")), "shop: completing the backup"),
+        (
+            JUDGES["switchover"],
+            reporting(("SwitchoverReady", False, "NoSuccessor")),
+            "shop: waiting until a reader can take over",
+        ),
+        (declarations.declaration_progress, reporting(("Ready", False, "Pending")), "applying Database shop"),
+        (
+            snapshots.snapshot_progress,
+            reporting(("Ready", False, "Pinning")),
+            "recording the Snapshot on the storage nodes",
+        ),
+    ],
+)
+def test_a_routine_wait_has_a_short_title_and_keeps_its_cause(judge, seen, title):
+    verdict = judge(seen)
+    assert (verdict.step.title, verdict.step.cause) == (title, verdict.message)
+
+
+@pytest.mark.parametrize(
+    ("judge", "seen"),
+    [
+        (creation.creation_progress, reporting(NO_WRITER, ("PodsRunning", False, "Unschedulable"))),
+        (stopping.start_progress, reporting(("Ready", False, "PromotionFails"))),
+        (JUDGES["switchover"], reporting(("SwitchoverReady", False, "OpenTransactions"))),
+        (declarations.declaration_progress, reporting(("Ready", False, "Stopped"))),
+    ],
+)
+def test_a_known_problem_is_shown_at_once(judge, seen):
+    verdict = judge(seen)
+    assert verdict.step is None
+    assert "details" in word(verdict.message)

@@ -95,7 +95,7 @@ def await_backup(
         is_at_rest = status.phase in (Phase.STOPPED, Phase.PAUSED)  # both begin only once the backup is complete
         if is_at_rest or (latest and datetime.fromisoformat(latest) >= wanted):
             return DONE
-        return Pending("waiting until the backup has the last commits; condition BackupReady has its state")
+        return Pending("waiting for the backup of the last commits, usually up to a minute; see condition BackupReady")
 
     client = connect()
     wait = Wait(progress, timeout, f"the backup of {cluster} lacks commits")

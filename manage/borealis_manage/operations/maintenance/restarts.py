@@ -93,9 +93,8 @@ def _describe_restarts(cluster: Object) -> Pending:
     prefix = f"{name}: {reconciled.message}; " if reconciled.is_false else f"{name}: "
     switchover = status.condition(ConditionType.SWITCHOVER_READY)
     if _is_active(switchover):
-        message = prefix + switchover.message
-        step = RoutineStep(title=f"{prefix}switching over to a reader", cause=message)
-        return Pending(message, step=step if switchover.reason in ROUTINE else None)
+        wait = Pending(prefix + switchover.message)
+        return wait.name_step(f"{prefix}switching over to a reader") if switchover.reason in ROUTINE else wait
     applying = [each for each in list_pending(cluster) if each.state == "applying"]
     if rollouts := [each for each in map(status.condition, ROLLOUTS) if _is_active(each)]:
         return _describe_rollouts(prefix, rollouts, left=len({pod for each in applying for pod in each.pods}))

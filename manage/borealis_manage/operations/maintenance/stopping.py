@@ -13,6 +13,7 @@ from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, 
 from borealis_manage.progress import Progress
 
 FIELD: Final = "spec.stopped"
+STEPS: Final = {"BackingUp": "completing the backup", "EndingPods": "stopping the pods"}  # by the condition's reason
 
 
 def set_stopped(client: ApiClient, cluster: Object, *, stopped: bool) -> Object:
@@ -41,8 +42,10 @@ def stop_progress(cluster: Object) -> Verdict:
         raise Superseded(f"{name} is not stopped: somebody has set {FIELD} back, perhaps a GitOps tool", field=FIELD)
     if clusters.is_observed(cluster) and stop.is_true:
         return DONE
-    step = Pending(f"{name}: {stop.message or FOR_THE_OPERATOR}", noticed=bool(stop))
-    return lifecycle.find_wait(cluster, Operation.STOP) or step
+    if conflict := lifecycle.find_wait(cluster, Operation.STOP):
+        return conflict
+    wait = Pending(f"{name}: {stop.message or FOR_THE_OPERATOR}", noticed=bool(stop))
+    return wait.name_step(f"{name}: {STEPS[stop.reason]}") if stop.reason in STEPS else wait
 
 
 def await_start(client: ApiClient, name: str, progress: Progress, seconds: float) -> Object:
@@ -61,5 +64,4 @@ def start_progress(cluster: Object) -> Verdict:
     if clusters.is_ready(cluster) and read_status(cluster).readers >= clusters.wanted_readers(cluster):
         return DONE
     replay = read_condition(cluster, ConditionType.REPLAY_RUNNING)
-    cause = replay.message if replay.reason == "ReplayStopped" else creation.describe_wait(cluster)
-    return Pending(f"{name}: {cause}")
+    return Pending(f"{name}: {replay.message}") if replay.reason == "ReplayStopped" else creation.report_wait(cluster)
