@@ -114,10 +114,10 @@ def test_panels_lie_beside_one_another() -> None:
 
 
 @pytest.mark.skipif(not shutil.which("helm"), reason="helm is not installed")
-@pytest.mark.parametrize("kind", ["PrometheusRule", "ConfigMap"])
-def test_the_chart_brings_them_where_they_are_asked_for(kind: str) -> None:
+@pytest.mark.parametrize(("kind", "slash"), [("PrometheusRule", ""), ("ConfigMap", "/")])
+def test_the_chart_brings_them_where_they_are_asked_for(kind: str, slash: str) -> None:
     asked = ["podMonitors.enabled=true", "dashboard.enabled=true", "alerts.enabled=true", f"alerts.kind={kind}"]
-    asked.append("alerts.runbooks=https://wiki/borealis")
+    asked.append(f"alerts.runbooks=https://wiki/borealis{slash}")
     rendered = render(*(word for value in asked for word in ("--set", f"monitoring.{value}")))
     found = {(d["kind"], d["metadata"]["name"]): d for d in rendered}
     assert json.loads(found["ConfigMap", "borealis-operator-dashboard"]["data"]["borealis.json"]) == dashboard()

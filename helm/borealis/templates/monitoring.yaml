@@ -54,7 +54,7 @@ data:
 {{- with .Values.monitoring.alerts }}
 {{- if .enabled }}
 {{- $rules := $.Files.Get "monitoring/alerts.yaml" | replace ".md#" (printf "%s#" (dig "runbookSuffix" ".md" .)) }}
-{{- $rules = replace "RUNBOOKS/" (printf "%s/" .runbooks) $rules }}
+{{- $rules = replace "RUNBOOKS/" (printf "%s/" (trimSuffix "/" .runbooks)) $rules }}
 ---
 {{- if eq .kind "PrometheusRule" }}
 apiVersion: monitoring.coreos.com/v1
