@@ -6,7 +6,7 @@ from typing import Final
 from borealis_engine.contract.dbcluster.conditions import ConditionType
 from borealis_engine.contract.dbcluster.phases import PAUSE_PHASES, Phase
 from borealis_engine.contract.dbcluster.status import DBClusterStatus, read_status
-from borealis_engine.contract.operations import Operation
+from borealis_engine.contract.operations import Operation, WaitReason
 
 from borealis_manage.errors import InvalidState, NotFound, NotInstalled, OperationFailed, Superseded
 from borealis_manage.kube.client import ApiClient, Object
@@ -103,13 +103,22 @@ def failover_progress(cluster: Object, *, request: Object) -> Verdict:
         raise Superseded(
             f"{name} has not failed over: somebody has changed or removed spec.failover", field="spec.failover"
         )
-    if wait := lifecycle.find_wait(cluster, Operation.SWITCHOVER, cancel=Argument("cancel")):
-        return wait
-    if postponed := status.condition(ConditionType.SWITCHOVER_READY):
+    return _describe_wait(cluster)
+
+
+def _describe_wait(cluster: Object) -> Pending:
+    """Return why a switchover has not begun. `status.operation` repeats condition SwitchoverReady as NotReady."""
+    name = cluster["metadata"]["name"]
+    postponed = read_status(cluster).condition(ConditionType.SWITCHOVER_READY)
+    wait = lifecycle.find_wait(cluster, Operation.SWITCHOVER, cancel=Argument("cancel"))
+    if not wait and postponed:
         message = (f"{name}: {postponed.message} (", Argument("cancel"), " withdraws the request)")
         wait = Pending(message, reason=postponed.reason)
-        return wait.name_step(f"{name}: waiting until a reader can take over") if wait.reason in ROUTINE else wait
-    return Pending(FOR_THE_OPERATOR, noticed=clusters.is_observed(cluster))
+    if not wait:
+        return Pending(FOR_THE_OPERATOR, noticed=clusters.is_observed(cluster))
+    if postponed.reason in ROUTINE and wait.reason in (postponed.reason, WaitReason.NOT_READY):
+        return wait.name_step(f"{name}: waiting until a reader can take over")
+    return wait
 
 
 def _require_successor(status: DBClusterStatus, to: str) -> None:

@@ -86,9 +86,15 @@ def reporting(*conditions, **status):
     }
 
 
+def delaying(reason, kind="switchover"):
+    return {"kind": "", "waiting": [{"kind": kind, "reason": reason, "message": "details"}]}
+
+
 NO_WRITER = ("Ready", False, "NoWriter")
 READY = ("Ready", True, "Available")
 STARTING = "shop: starting the storage nodes and the writer"
+NO_SUCCESSOR = ("SwitchoverReady", False, "NoSuccessor")
+TAKING_OVER = "shop: waiting until a reader can take over"
 SCALING = partial(scaling.scaling_progress, own=0)
 
 
@@ -100,12 +106,14 @@ SCALING = partial(scaling.scaling_progress, own=0)
         (stopping.start_progress, reporting(NO_WRITER), STARTING),
         (stopping.start_progress, reporting(READY, readers=1), "shop: starting the readers (1 of 2 ready)"),
         (SCALING, reporting(READY, readers=3), "shop: removing readers (1 left)"),
-        (stopping.stop_progress, reporting(("Stopped", False, "BackingUp")), "shop: completing the backup"),
+        (stopping.stop_progress, reporting(("Stopped", False, "EndingPods")), "shop: stopping the pods"),
         (
-            JUDGES["switchover"],
-            reporting(("SwitchoverReady", False, "NoSuccessor")),
-            "shop: waiting until a reader can take over",
+            stopping.stop_progress,
+            reporting(("Stopped", False, "BackingUp"), operation=delaying("BackupIncomplete", "stop")),
+            "shop: completing the backup",
         ),
+        (JUDGES["switchover"], reporting(NO_SUCCESSOR), TAKING_OVER),
+        (JUDGES["switchover"], reporting(NO_SUCCESSOR, operation=delaying("NotReady")), TAKING_OVER),
         (declarations.declaration_progress, reporting(("Ready", False, "Pending")), "applying Database shop"),
         (
             snapshots.snapshot_progress,
@@ -124,6 +132,7 @@ def test_a_routine_wait_has_a_short_title_and_keeps_its_cause(judge, seen, title
     [
         (creation.creation_progress, reporting(NO_WRITER, ("PodsRunning", False, "Unschedulable"))),
         (stopping.start_progress, reporting(("Ready", False, "PromotionFails"))),
+        (JUDGES["switchover"], reporting(NO_SUCCESSOR, operation=delaying("OperationInProgress"))),
         (JUDGES["switchover"], reporting(("SwitchoverReady", False, "OpenTransactions"))),
         (declarations.declaration_progress, reporting(("Ready", False, "Stopped"))),
     ],

@@ -4,7 +4,7 @@ from typing import Final
 
 from borealis_engine.contract.dbcluster.conditions import ConditionType, read_condition
 from borealis_engine.contract.dbcluster.status import read_status
-from borealis_engine.contract.operations import Operation
+from borealis_engine.contract.operations import Operation, WaitReason
 
 from borealis_manage.errors import NotInstalled, Superseded
 from borealis_manage.kube.client import ApiClient, Object
@@ -42,10 +42,11 @@ def stop_progress(cluster: Object) -> Verdict:
         raise Superseded(f"{name} is not stopped: somebody has set {FIELD} back, perhaps a GitOps tool", field=FIELD)
     if clusters.is_observed(cluster) and stop.is_true:
         return DONE
-    if conflict := lifecycle.find_wait(cluster, Operation.STOP):
-        return conflict
-    wait = Pending(f"{name}: {stop.message or FOR_THE_OPERATOR}", noticed=bool(stop))
-    return wait.name_step(f"{name}: {STEPS[stop.reason]}") if stop.reason in STEPS else wait
+    step = Pending(f"{name}: {stop.message or FOR_THE_OPERATOR}", noticed=bool(stop))
+    wait = lifecycle.find_wait(cluster, Operation.STOP) or step
+    if stop.reason in STEPS and wait.reason in ("", WaitReason.BACKUP_INCOMPLETE):
+        return wait.name_step(f"{name}: {STEPS[stop.reason]}")
+    return wait
 
 
 def await_start(client: ApiClient, name: str, progress: Progress, seconds: float) -> Object:
