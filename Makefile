@@ -89,7 +89,7 @@ endif
 test-tables: setup
 	$(BIN)/pytest operator/tests -n $(WORKERS) --dist worksteal -m "sampled and long" -rfEs --durations 5
 
-RUN_JOBS = $(BIN)/python -m tools.ci $@ $(if $(RESTART),--restart) $(if $(ONLY),--only '$(ONLY)') $(if $(RECORD),--record) \
+RUN_JOBS = $(BIN)/python -m tools.ci $@ $(if $(RESTART),--restart) $(if $(ONLY),--only '$(value ONLY)') $(if $(RECORD),--record) \
 	$(if $(SHARD),--shard $(SHARD)) $(if $(ANY_TREE),--any-tree)
 
 gate: guests  ## every feature once: `make test`, both tours, the core tests, and kind (ONLY=pattern)
@@ -107,7 +107,7 @@ test-nightly: guests  ## outside suites, soaks and the other major versions; wit
 coverage: export COVERAGE_FILE := $(CURDIR)/.stamps/coverage/data
 coverage: setup  ## the share of each package's lines that the gate executes outside kind, in all processes (ONLY=pattern)
 	$(BIN)/coverage erase
-	@COVERAGE_PROCESS_START="$(CURDIR)/pyproject.toml" BOREALIS_DEADLINE_SCALE=3 $(MAKE) --no-print-directory gate ONLY='$(or $(ONLY),^(?!e2e))'; \
+	@COVERAGE_PROCESS_START="$(CURDIR)/pyproject.toml" BOREALIS_DEADLINE_SCALE=3 $(MAKE) --no-print-directory gate ONLY='$(or $(value ONLY),^(?!e2e))'; \
 	status=$$?; \
 	$(BIN)/coverage combine --quiet || exit; \
 	for package in engine local manage operator; do echo "$$package: $$($(BIN)/coverage report --include="$$package/*" --format=total) %"; done; \
