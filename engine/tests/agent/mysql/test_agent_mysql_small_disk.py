@@ -181,8 +181,9 @@ async def test_a_transaction_that_is_larger_than_the_disk_reaches_readers_and_co
     await pods.reader.kill()
     await pods.reader.start(CONSTANTS)
     await pods.follows()
-    assert max(file.stat().st_size for file in pods.reader.directory.glob("data-1/*/undo_*")) > DISK
-    await ask(pods.writer, SPEC, "xa commit 'x'")
+    undo_log = max(file.stat().st_size for file in pods.reader.directory.glob("data-1/*/undo_*"))
+    await ask(pods.writer, SPEC, "xa commit 'x'")  # before any assertion, or the next test would wait for its locks
+    assert undo_log > DISK
     assert (await pods.require_equal())[0][:2] == (COMMITS * ROWS, COMMITS * ROWS)
     await eventually(lambda: measure_logs(pods.writer) < DISK // 4, "the large file stays", seconds=DEADLINE_S)
     login = [f"--host={pods.writer.address}", f"--user={SPEC.master_username}", f"--password={SPEC.master_password}"]
