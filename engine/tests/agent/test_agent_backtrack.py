@@ -78,6 +78,12 @@ async def follows(reader: Agent, writer: Agent) -> None:
     await reader.until(lambda status: status.ready and status.replay_lsn >= end)
 
 
+async def test_a_healthy_reader_refuses_a_backtrack(pods: list[Agent]) -> None:
+    """It comes first: later tests can make a writer fail, which then accepts a backtrack as a reader too."""
+    request = BacktrackRequest(uid="u", name="n", point="0/1", epoch=2)
+    assert await pods[1].post(names.BACKTRACK, request.to_json()) == 409
+
+
 async def test_every_time_keeps_its_content_across_backtracks(pods: list[Agent], dialect: Dialect) -> None:
     writer, reader, _ = pods
     await ask(writer, SPEC, "create database other", *dialect.prepare("p", "insert into t values (9)"))
@@ -160,9 +166,6 @@ async def test_a_point_that_cannot_be_reached_disturbs_no_client(pods: list[Agen
             answer = await pods[0].backtrack(point, point)
             assert (answer.stage, words in answer.message) == (BacktrackStage.FAILED, True)
         await client.execute("insert into t values (1)")
-    assert (
-        await pods[1].post(names.BACKTRACK, BacktrackRequest(uid="u", name="n", point="0/1", epoch=2).to_json()) == 409
-    )
 
 
 async def test_a_restoration_whose_server_is_killed_begins_again(pods: list[Agent]) -> None:
